@@ -19,11 +19,10 @@
 //	Tang      vault/tang               key uses for Clevis
 //	Calendar  vault/health/calendar    everything that ends; Calls reports which credentials are in use
 //	Misuse    vault/health/misuse      attempts that raise an alert, and decoys
-//	Keys      keys.go, keyorder.go, import.go, export.go
+//	Uses      vault/uses               who has used a key; Dependants reports what speaks against retiring a version
+//	Keys      keys.go, keycheck.go, keyorder.go, import.go, export.go
 //	Crypto    crypto.go, public.go, ciphertext.go, exceptions.go: the use of keys; ownsecrets.go: for the cluster's own secrets
 //	Classes   classes.go
-//	Uses      uses.go: what the usage logs of all nodes have; replay.go: what a change would have refused;
-//	          usesreader.go: the part that a grant on a folder shows
 //	Backups   backup.go: the cluster in a file of vault/custody/backup
 //	          budget.go: the cluster's side of use budgets; schedule.go: what is due, and destruction
 //

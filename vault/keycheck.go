@@ -19,7 +19,8 @@ type Tried struct {
 	NeedsOverride string
 }
 
-// Check tries a change on a copy of the state, for whoever may see the key. A refusal is an answer and no error: nobody has attempted anything.
+// Check tries a change on a copy of the state, for whoever may see the key.
+// A refusal is an answer and no error: nobody has attempted anything.
 func (ks *Keys) Check(ctx context.Context, c policy.Principal, cmd fsm.ChangeKey) (Tried, error) {
 	s, err := ks.plane.CurrentFor(ctx, c, fsm.ListKeys, fsm.Resource{})
 	if err == nil {

@@ -151,7 +151,7 @@ type Vault struct {
 	Tang         *tang.Keys
 	Crypto       *Crypto
 	Classes      *Classes
-	Uses         *uses.Uses
+	Uses         *uses.Evidence
 	Dependants   *uses.Dependants
 	Backups      *Backups
 	Minutes      *Minutes

@@ -168,16 +168,16 @@ func (s accessServer) ReplayUses(ctx context.Context, r *vaultpb.ReplayUsesReque
 		f := uses.UseFilter{Key: fsm.KeyName(r.GetKey()), Since: moment(r.GetSince()), Summary: r.GetSummary()}
 		f.Version = r.GetVersion()
 		f.Prefix = r.GetPrefix()
-		p, err := s.vault.Uses.Replay(ctx, c, f, change, r.GetPageToken())
+		p, err := s.vault.Uses.Preview(ctx, c, f, change, r.GetPageToken())
 		return &vaultpb.ReplayUsesReply{
 			Items: each(p.Lines, useLineToPB), NextPageToken: p.Next, Index: p.Index, UsedGrants: p.Grants, Needs: each(p.Needs.Rules, approvalToPB),
 			Unanswered: each(p.Unanswered, unansweredToPB), Version: f.Version, CountedSince: stamp(fsm.TimeOf(p.CountedSince)),
-			Gaps: each(p.Gaps, replayGapToPB), UnknownGrants: p.UnknownGrants, FromSummary: p.FromSummary,
+			Gaps: each(p.Gaps, previewGapToPB), UnknownGrants: p.UnknownGrants, FromSummary: p.FromSummary,
 		}, err
 	})
 }
 
-func replayGapToPB(g uses.ReplayGap) *vaultpb.RecordGap {
+func previewGapToPB(g uses.PreviewGap) *vaultpb.RecordGap {
 	return &vaultpb.RecordGap{
 		Node: string(g.Node), Key: string(g.Key), Cause: string(g.Cause), Reason: g.Reason(), Brief: g.Brief(),
 		From: stamp(fsm.TimeOf(g.From)), To: stamp(fsm.TimeOf(g.To)),

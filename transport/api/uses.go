@@ -36,7 +36,10 @@ func (s logServer) ListUses(ctx context.Context, r *vaultpb.ListUsesRequest) (*v
 
 // UseFilterFromPB is what a request asks for. The command line searches files of a usage log with it.
 func UseFilterFromPB(r *vaultpb.ListUsesRequest) (uses.UseFilter, error) {
-	f := uses.UseFilter{Node: fsm.NodeID(r.GetNode()), Key: fsm.KeyName(r.GetKey()), Filter: usage.Filter{Principal: r.GetActor(), Actions: r.GetActions(), Reads: r.GetReads()}}
+	f := uses.UseFilter{
+		Node: fsm.NodeID(r.GetNode()), Key: fsm.KeyName(r.GetKey()),
+		Filter: usage.Filter{Principal: r.GetActor(), Actions: r.GetActions(), Reads: r.GetReads()},
+	}
 	f.Version, f.Summary = r.GetVersion(), r.GetSummary()
 	for into, t := range map[*time.Time]*timestamppb.Timestamp{&f.Since: r.GetSince(), &f.Until: r.GetUntil()} {
 		if t != nil && !t.IsValid() {

@@ -16,7 +16,9 @@ func TestWhatIsNotRecordedIsSaid(t *testing.T) {
 		"an unknown number of uses from 2026-01-02T03:04:05Z until the node was killed": {Kind: usage.KindLost,
 			Since: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)},
 	} {
-		if u := (logServer{}).useToPB(uses.Use{Node: "n1", Entry: e}); u.GetOutcome() != "not-recorded" || !strings.HasPrefix(u.GetReason(), want) || u.GetMissing() != e.Missing || u.GetNode() != "n1" {
+		u := (logServer{}).useToPB(uses.Use{Node: "n1", Entry: e})
+		if u.GetOutcome() != "not-recorded" || !strings.HasPrefix(u.GetReason(), want) ||
+			u.GetMissing() != e.Missing || u.GetNode() != "n1" {
 			t.Errorf("%s: %v", want, u)
 		}
 	}

@@ -108,7 +108,7 @@ func (g UseGap) unanswered(restored fsm.Time) Unanswered {
 
 // Callers asks all nodes who has used the versions of some keys. It leaves out the callers and gaps that ended before since.
 // It authorises nobody. It does not fail either: a node that does not answer is a gap.
-func (u *Uses) Callers(ctx context.Context, keys []fsm.KeyID, since time.Time) UseRecord {
+func (u *Evidence) Callers(ctx context.Context, keys []fsm.KeyID, since time.Time) UseRecord {
 	var q usage.Lookup // of all times, or a caller's count would lack its earlier nodes and addresses
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(keys))) {
 		q.KeyIDs = append(q.KeyIDs, string(id))
@@ -186,7 +186,7 @@ type nodeSummary struct {
 }
 
 // lookup asks the summaries of all members but the witnesses, which never use a key, and those that former nodes handed over.
-func (u *Uses) lookup(ctx context.Context, s *fsm.State, q usage.Lookup) []nodeSummary {
+func (u *Evidence) lookup(ctx context.Context, s *fsm.State, q usage.Lookup) []nodeSummary {
 	members := control.AskAll(ctx, u.plane, s, func(_ context.Context, n fsm.Node) nodeSummary {
 		return u.lookupAt(ctx, n, q) // each part has its own timeout
 	})
@@ -195,7 +195,7 @@ func (u *Uses) lookup(ctx context.Context, s *fsm.State, q usage.Lookup) []nodeS
 }
 
 // lookupAt asks one member.
-func (u *Uses) lookupAt(ctx context.Context, n fsm.Node, q usage.Lookup) nodeSummary {
+func (u *Evidence) lookupAt(ctx context.Context, n fsm.Node, q usage.Lookup) nodeSummary {
 	sum := nodeSummary{node: n}
 	for more := !n.Witness; more; more = sum.err == nil && sum.Keys < len(q.KeyIDs) {
 		sum.err = u.lookupMore(ctx, &sum, q)
@@ -204,7 +204,7 @@ func (u *Uses) lookupAt(ctx context.Context, n fsm.Node, q usage.Lookup) nodeSum
 }
 
 // lookupMore adds a node's answer about the next keys.
-func (u *Uses) lookupMore(ctx context.Context, sum *nodeSummary, q usage.Lookup) error {
+func (u *Evidence) lookupMore(ctx context.Context, sum *nodeSummary, q usage.Lookup) error {
 	ctx, cancel := context.WithTimeout(ctx, u.plane.AskTimeout())
 	defer cancel()
 	q.KeyIDs = q.KeyIDs[sum.Keys:min(len(q.KeyIDs), sum.Keys+lookupKeys)]
@@ -226,7 +226,7 @@ func (u *Uses) lookupMore(ctx context.Context, sum *nodeSummary, q usage.Lookup)
 }
 
 // gaps lists what the nodes' answers do not cover since a time.
-func (u *Uses) gaps(s *fsm.State, nodes []nodeSummary, since time.Time) (all []UseGap) {
+func (u *Evidence) gaps(s *fsm.State, nodes []nodeSummary, since time.Time) (all []UseGap) {
 	until := func(node fsm.NodeID, cause usage.Cause, to fsm.Time) {
 		if !to.IsZero() && !to.Time().Before(since) {
 			all = append(all, UseGap{Node: node, Gap: usage.Gap{Cause: cause, To: to.Time()}})

@@ -139,7 +139,7 @@ func TestANodeWithoutASummaryIsAGapOrIsReadFromItsLog(t *testing.T) {
 		t.Errorf("gaps: %v", gaps)
 	}
 	second := uses.UseFilter{Key: "mac", Summary: true, Filter: usage.Filter{Version: 2}}
-	got, err := w.Node("n1").Uses.Replay(t.Context(), w.Admin, second, nil, "")
+	got, err := w.Node("n1").Uses.Preview(t.Context(), w.Admin, second, nil, "")
 	if err != nil || len(got.Lines) != 1 || got.Lines[0].Count != 2 || len(got.Unanswered) > 0 {
 		t.Errorf("%+v, %v", got, err)
 	}
@@ -150,14 +150,14 @@ func TestCountsBeginAtTheTimeAskedForOrSayWhereTheyDo(t *testing.T) {
 	n, hour := w.Node("n1"), time.Now().Add(time.Hour).Truncate(time.Hour)
 	w.create(n, "mac", hsm.HMACSHA256)
 	k, _ := n.Control.State().Key("mac")
-	record := func(at time.Time, count int) uses.Replayed {
+	record := func(at time.Time, count int) uses.PreviewPage {
 		for range count {
 			_, err := n.Uses.Log().Append(t.Context(), &usage.Entry{
 				Time: at, KeyID: string(k.ID), Key: "mac", Version: 1, Action: string(fsm.OpMAC), Principal: string(w.Admin.ID), Outcome: usage.Done,
 			})
 			w.must(err)
 		}
-		got, err := n.Uses.Replay(t.Context(), w.Admin, uses.UseFilter{Key: "mac", Since: hour.Add(time.Minute), Summary: true}, nil, "")
+		got, err := n.Uses.Preview(t.Context(), w.Admin, uses.UseFilter{Key: "mac", Since: hour.Add(time.Minute), Summary: true}, nil, "")
 		w.must(err)
 		return got
 	}

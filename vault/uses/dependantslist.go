@@ -29,7 +29,7 @@ const (
 type Dependants struct {
 	plane  *control.Plane
 	keys   Catalog
-	uses   *Uses
+	uses   *Evidence
 	access *access.Keeper
 }
 

@@ -23,8 +23,8 @@ type Config struct {
 	Admitted uint64
 }
 
-// Uses reads the usage logs and summaries of all nodes, each of which has its own.
-type Uses struct {
+// Evidence reads the usage logs and summaries of all nodes, each of which has its own.
+type Evidence struct {
 	plane     *control.Plane
 	usage     *usage.Log // this node's
 	anchors   *anchors
@@ -32,8 +32,8 @@ type Uses struct {
 }
 
 // New registers the calls between nodes, so call it before Raft starts. It starts no goroutine.
-func New(cfg Config) *Uses {
-	u := &Uses{plane: cfg.Control, usage: cfg.Usage}
+func New(cfg Config) *Evidence {
+	u := &Evidence{plane: cfg.Control, usage: cfg.Usage}
 	u.anchors = &anchors{plane: cfg.Control, usage: cfg.Usage, identity: cfg.Identity, admitted: cfg.Admitted}
 	u.handovers = &handovers{plane: cfg.Control, uses: u}
 	u.answerPeers()
@@ -43,7 +43,7 @@ func New(cfg Config) *Uses {
 }
 
 // Run anchors the usage logs and copies the summaries of former nodes, until ctx is cancelled.
-func (u *Uses) Run(ctx context.Context) error {
+func (u *Evidence) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return u.anchors.run(ctx) })
 	g.Go(func() error { return u.handovers.run(ctx) })
@@ -51,7 +51,7 @@ func (u *Uses) Run(ctx context.Context) error {
 }
 
 // AnchorTrouble says that this node's usage log has lost anchored records. It is empty if none were lost recently.
-func (u *Uses) AnchorTrouble() string { return u.anchors.trouble() }
+func (u *Evidence) AnchorTrouble() string { return u.anchors.trouble() }
 
 // Catalog is what Dependants needs of package vault, which imports this package.
 type Catalog interface {
@@ -86,6 +86,6 @@ type SelectedKeys struct {
 }
 
 // NewDependants joins the recorded uses with the catalog. requests decides which approvers may ask about a key.
-func NewDependants(u *Uses, keys Catalog, requests *access.Keeper) *Dependants {
+func NewDependants(u *Evidence, keys Catalog, requests *access.Keeper) *Dependants {
 	return &Dependants{plane: u.plane, keys: keys, uses: u, access: requests}
 }

@@ -28,7 +28,7 @@ func formerNodeOf(o usage.Origin) fsm.Node {
 }
 
 // lookupFormer asks one copy of each summary that the members have inherited.
-func (u *Uses) lookupFormer(ctx context.Context, s *fsm.State, members []nodeSummary, q usage.Lookup) []nodeSummary {
+func (u *Evidence) lookupFormer(ctx context.Context, s *fsm.State, members []nodeSummary, q usage.Lookup) []nodeSummary {
 	origins, holders := u.holders(s, members)
 	all := make([]nodeSummary, len(origins))
 	var asking sync.WaitGroup
@@ -56,7 +56,7 @@ func (u *Uses) lookupFormer(ctx context.Context, s *fsm.State, members []nodeSum
 }
 
 // holders lists the inherited summaries, and the nodes that have each of them, with this node first.
-func (u *Uses) holders(s *fsm.State, members []nodeSummary) (origins []usage.Origin, _ map[usage.OriginID][]fsm.Node) {
+func (u *Evidence) holders(s *fsm.State, members []nodeSummary) (origins []usage.Origin, _ map[usage.OriginID][]fsm.Node) {
 	holders := map[usage.OriginID][]fsm.Node{}
 	for _, m := range members {
 		local := m.node.ID == u.plane.Node

@@ -33,7 +33,7 @@ type inheritQuery struct {
 // handovers keeps the usage summaries of removed nodes on all nodes of the roster.
 type handovers struct {
 	plane *control.Plane
-	uses  *Uses
+	uses  *Evidence
 }
 
 func (h *handovers) answerPeers() {

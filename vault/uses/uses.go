@@ -28,7 +28,7 @@ type UseFilter struct {
 	Node  fsm.NodeID  // whose usage log; empty: every node's
 	Key   fsm.KeyName // empty: of every key
 	Since time.Time
-	// Prefix limits Replay to the keys whose names begin with it.
+	// Prefix limits Preview to the keys whose names begin with it.
 	Prefix string
 	// Summary asks for the totals of Key from the nodes' summaries. While a node has none, the logs answer as they do without it.
 	Summary bool
@@ -66,7 +66,7 @@ type stretch struct {
 
 // List returns single uses of keys and refusals, or reads, from the nodes' usage logs, the oldest first by their clocks. A node that does not answer is passed over, and named;
 // if it is the only one that is asked, its error is returned. A caller with key.usage gets only the records of those keys.
-func (u *Uses) List(ctx context.Context, c policy.Principal, f UseFilter, token string, limit int) (UsePage, error) {
+func (u *Evidence) List(ctx context.Context, c policy.Principal, f UseFilter, token string, limit int) (UsePage, error) {
 	err := u.plane.Authorize(ctx, c, fsm.ReadUses, fsm.Resource{})
 	if errors.Is(err, policy.ErrDenied) && !f.Reads { // a refusal has brought the state up to date
 		f.reader = &c
@@ -81,7 +81,7 @@ func (u *Uses) List(ctx context.Context, c policy.Principal, f UseFilter, token 
 	return u.list(ctx, f, token, limit)
 }
 
-func (u *Uses) list(ctx context.Context, f UseFilter, token string, limit int) (UsePage, error) {
+func (u *Evidence) list(ctx context.Context, f UseFilter, token string, limit int) (UsePage, error) {
 	q, err := u.query(f, limit)
 	if err != nil {
 		return UsePage{}, err
@@ -224,7 +224,7 @@ func mergeUses(logs []stretch, limit int) UsePage {
 	return out
 }
 
-func (u *Uses) query(f UseFilter, limit int) (usage.Query, error) {
+func (u *Evidence) query(f UseFilter, limit int) (usage.Query, error) {
 	size, err := control.PageSize(limit)
 	if err != nil {
 		return usage.Query{}, err
@@ -267,9 +267,9 @@ func CheckUseFilter(f UseFilter) error {
 }
 
 // Log is this node's own, for what the ports record.
-func (u *Uses) Log() *usage.Log { return u.usage }
+func (u *Evidence) Log() *usage.Log { return u.usage }
 
-func (u *Uses) answerPeers() {
+func (u *Evidence) answerPeers() {
 	control.HandleClient(u.plane, kindReaderUses, u.answerReader)
 	control.HandleClient(u.plane, kindUses, func(ctx context.Context, q usage.Query) (usage.Page, error) {
 		if q.Lookup != nil {
@@ -281,7 +281,7 @@ func (u *Uses) answerPeers() {
 }
 
 // local reads this node's own usage log.
-func (u *Uses) local(q usage.Query) (usage.Page, error) {
+func (u *Evidence) local(q usage.Query) (usage.Page, error) {
 	size, err := control.PageSize(q.Limit)
 	if err != nil {
 		return usage.Page{}, err
@@ -291,7 +291,7 @@ func (u *Uses) local(q usage.Query) (usage.Page, error) {
 }
 
 // KeyName is the name of a key that is or was.
-func (u *Uses) KeyName(id string) fsm.KeyName {
+func (u *Evidence) KeyName(id string) fsm.KeyName {
 	k, _ := u.plane.State().KeyByID(fsm.KeyID(id))
 	return k.Name
 }

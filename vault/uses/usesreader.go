@@ -95,14 +95,14 @@ func (r usesReader) view() func(usage.Entry) (usage.Entry, bool) {
 
 // ask reads a page of one node's log. That node applies the reader's view, because the lengths and tokens of pages that were
 // filtered afterwards would reveal which hidden records match a filter.
-func (u *Uses) ask(ctx context.Context, node fsm.NodeID, q usage.Query, reader *policy.Principal) (usage.Page, error) {
+func (u *Evidence) ask(ctx context.Context, node fsm.NodeID, q usage.Query, reader *policy.Principal) (usage.Page, error) {
 	if reader == nil {
 		return control.Ask[usage.Page](ctx, u.plane, node, kindUses, q)
 	}
 	return control.Ask[usage.Page](ctx, u.plane, node, kindReaderUses, readerQuery{q, *reader})
 }
 
-func (u *Uses) answerReader(ctx context.Context, q readerQuery) (usage.Page, error) {
+func (u *Evidence) answerReader(ctx context.Context, q readerQuery) (usage.Page, error) {
 	s, err := u.plane.Current(ctx) // this node may not have applied the grant yet
 	if err != nil {
 		return usage.Page{}, err
@@ -113,7 +113,7 @@ func (u *Uses) answerReader(ctx context.Context, q readerQuery) (usage.Page, err
 
 // markHidden keeps clients from calling a key or a grant unused because its uses are hidden. It names only the keys and the
 // grants that the reader can list.
-func (r usesReader) markHidden(page *Replayed, prefix string) {
+func (r usesReader) markHidden(page *PreviewPage, prefix string) {
 	for _, g := range access.Visible(r.state, r.who) {
 		if !g.Deny && !r.seesAllOf(g.Scope) {
 			page.Grants = append(page.Grants, g.ID()) // release 0.5 ignores UnknownGrants
@@ -123,7 +123,7 @@ func (r usesReader) markHidden(page *Replayed, prefix string) {
 	page.Grants = slices.Compact(slices.Sorted(slices.Values(page.Grants)))
 	page.UnknownGrants = slices.Compact(slices.Sorted(slices.Values(page.UnknownGrants)))
 	for _, key := range r.hiddenKeys(prefix) {
-		gap := ReplayGap{UseGap: UseGap{Gap: usage.Gap{Cause: gapHidden}}, Key: key}
+		gap := PreviewGap{UseGap: UseGap{Gap: usage.Gap{Cause: gapHidden}}, Key: key}
 		page.Gaps = append(page.Gaps, gap)
 		page.Unanswered = append(page.Unanswered, Unanswered{"*", errors.New(gap.Reason())}) // release 0.5 ignores Gaps
 	}

@@ -13,7 +13,7 @@ import (
 var errSummaryNeedsKey = fmt.Errorf("%w: a summary is of one key; name it", control.ErrInvalid)
 
 // summaries asks the nodes about a filter's key. It returns no nodes if the logs know more, because a node has no summary yet.
-func (u *Uses) summaries(ctx context.Context, f UseFilter, q usage.Lookup) (nodes []nodeSummary, missing []Unanswered, _ error) {
+func (u *Evidence) summaries(ctx context.Context, f UseFilter, q usage.Lookup) (nodes []nodeSummary, missing []Unanswered, _ error) {
 	if f.Key == "" {
 		return nil, nil, errSummaryNeedsKey
 	}
@@ -36,7 +36,7 @@ func (u *Uses) summaries(ctx context.Context, f UseFilter, q usage.Lookup) (node
 }
 
 // totals lists a key's uses as one entry for each node, period and outcome.
-func (u *Uses) totals(ctx context.Context, f UseFilter, limit int) (UsePage, error) {
+func (u *Evidence) totals(ctx context.Context, f UseFilter, limit int) (UsePage, error) {
 	if f.Node != "" || f.Principal != "" || len(f.Actions)+len(f.Outcomes) > 0 || !f.Until.IsZero() || f.Reads || f.Version != 0 {
 		return UsePage{}, fmt.Errorf("%w: a summary takes no filter but key and since", control.ErrInvalid)
 	}

@@ -110,7 +110,8 @@ func TestUsesAreListedFromAnyNode(t *testing.T) {
 				t.Errorf("%+v", page)
 			}
 		}
-		if _, err := other.vault.Uses.List(w.ctx(), w.admin, uses.UseFilter{Node: first.id}, "", 10); !errors.Is(err, guard.ErrNotFound) || !strings.Contains(err.Error(), "it left") {
+		_, err = other.vault.Uses.List(w.ctx(), w.admin, uses.UseFilter{Node: first.id}, "", 10)
+		if !errors.Is(err, guard.ErrNotFound) || !strings.Contains(err.Error(), "it left") {
 			t.Error(err)
 		}
 		w.stop(first.id)
@@ -172,7 +173,9 @@ func (w *world) refusesToList(p *process) {
 		limit int
 		want  error
 	}{
-		{who: bob, want: policy.ErrDenied}, {who: w.admin, f: uses.UseFilter{Node: "n9"}, want: guard.ErrNotFound}, {who: w.admin, f: uses.UseFilter{Key: "none"}, want: guard.ErrNotFound},
+		{who: bob, want: policy.ErrDenied},
+		{who: w.admin, f: uses.UseFilter{Node: "n9"}, want: guard.ErrNotFound},
+		{who: w.admin, f: uses.UseFilter{Key: "none"}, want: guard.ErrNotFound},
 		{who: w.admin, token: "x", want: control.ErrInvalid}, {who: w.admin, limit: 1001, want: control.ErrInvalid}, {who: w.admin, limit: -1, want: control.ErrInvalid},
 	} {
 		if _, err := p.vault.Uses.List(w.ctx(), c.who, c.f, c.token, c.limit); !errors.Is(err, c.want) {

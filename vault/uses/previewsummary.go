@@ -20,11 +20,11 @@ type nodeLine struct {
 	*usage.Line
 }
 
-// replaySummaries answers one page of Replay.
-func (u *Uses) replaySummaries(ctx context.Context, q replayQuery, token string) (Replayed, error) {
+// previewSummaries answers one page of Preview.
+func (u *Evidence) previewSummaries(ctx context.Context, q previewQuery, token string) (PreviewPage, error) {
 	at, err := readKeyCursor(token)
 	if err != nil {
-		return Replayed{}, err
+		return PreviewPage{}, err
 	}
 	keys, more := q.keys(at)
 	lookup := usage.Lookup{Since: q.Since}
@@ -32,15 +32,15 @@ func (u *Uses) replaySummaries(ctx context.Context, q replayQuery, token string)
 		lookup.KeyIDs = append(lookup.KeyIDs, string(k.id))
 	}
 	nodes := u.lookup(ctx, q.now, lookup)
-	gaps := u.replayGaps(q, nodes)
-	if q.Summary && slices.ContainsFunc(gaps, ReplayGap.lacksSummary) {
-		return u.replayLogs(ctx, q, "")
+	gaps := u.previewGaps(q, nodes)
+	if q.Summary && slices.ContainsFunc(gaps, PreviewGap.lacksSummary) {
+		return u.previewLogs(ctx, q, "")
 	}
 
-	page := Replayed{FromSummary: true}
+	page := PreviewPage{FromSummary: true}
 	lines := q.linesByKey(nodes)
 	tally := q.newTally()
-	full := func() bool { return len(tally.lines)+len(page.Gaps) >= replayLines }
+	full := func() bool { return len(tally.lines)+len(page.Gaps) >= previewLines }
 	done := 0
 	for ; done < len(keys) && !full(); done++ {
 		page.Gaps = append(page.Gaps, tally.addKey(keys[done], lines[keys[done].id])...)
@@ -67,7 +67,7 @@ func (u *Uses) replaySummaries(ctx context.Context, q replayQuery, token string)
 	return page, ctx.Err()
 }
 
-func (q replayQuery) linesByKey(nodes []nodeSummary) map[fsm.KeyID][]nodeLine {
+func (q previewQuery) linesByKey(nodes []nodeSummary) map[fsm.KeyID][]nodeLine {
 	byKey := map[fsm.KeyID][]nodeLine{}
 	for _, n := range nodes {
 		for i, l := range n.Lines {
@@ -83,7 +83,7 @@ func (q replayQuery) linesByKey(nodes []nodeSummary) map[fsm.KeyID][]nodeLine {
 }
 
 // addKey counts the lines of a key. It returns a gap for each node that had no room for the names of some callers.
-func (t *replayTally) addKey(k replayKey, lines []nodeLine) (gaps []ReplayGap) {
+func (t *previewTally) addKey(k previewKey, lines []nodeLine) (gaps []PreviewGap) {
 	unnamed := map[fsm.NodeID]usage.Tally{}
 	for _, l := range lines {
 		if l.Source.Overflow() {
@@ -101,16 +101,16 @@ func (t *replayTally) addKey(k replayKey, lines []nodeLine) (gaps []ReplayGap) {
 	}
 	for node, sum := range unnamed {
 		gap := usage.Gap{Cause: gapOverflow, From: sum.First, To: sum.Last}
-		gaps = append(gaps, ReplayGap{UseGap{Node: node, Gap: gap}, k.name, sum.Count})
+		gaps = append(gaps, PreviewGap{UseGap{Node: node, Gap: gap}, k.name, sum.Count})
 	}
 	return gaps
 }
 
 // logsKnowMore reports whether the logs are short, and could make the answer more exact.
-func (t *replayTally) logsKnowMore(nodes []nodeSummary, gaps []ReplayGap) bool {
+func (t *previewTally) logsKnowMore(nodes []nodeSummary, gaps []PreviewGap) bool {
 	slow := func(n nodeSummary) bool {
 		return n.Records > exactRecords || (n.err != nil && !errors.Is(n.err, errNoSummary))
 	}
-	inexact := t.doubtful || !t.earliest.IsZero() || slices.ContainsFunc(gaps, ReplayGap.onlyOfSummary)
+	inexact := t.doubtful || !t.earliest.IsZero() || slices.ContainsFunc(gaps, PreviewGap.onlyOfSummary)
 	return inexact && !slices.ContainsFunc(nodes, slow)
 }

@@ -16,8 +16,8 @@ const gapOverflow usage.Cause = "overflow"
 // gapHidden is the cause for uses that the caller may not read: see usesReader.
 const gapHidden usage.Cause = "hidden"
 
-// ReplayGap is a gap in an answer of Replay.
-type ReplayGap struct {
+// PreviewGap is a gap in an answer of Preview.
+type PreviewGap struct {
 	UseGap
 	Key fsm.KeyName // empty: any key
 
@@ -25,7 +25,7 @@ type ReplayGap struct {
 }
 
 // Reason describes the gap. "It" is the node.
-func (g ReplayGap) Reason() string {
+func (g PreviewGap) Reason() string {
 	switch {
 	case g.Cause == gapHidden && g.Key == "":
 		return fmt.Sprintf("you have no grant of %s on many keys that you can see; a report can leave them out with --prefix",
@@ -39,42 +39,42 @@ func (g ReplayGap) Reason() string {
 		"conclave usage list names them", g.unnamed, g.Key, g.To.UTC().Format(time.RFC3339))
 }
 
-func (g ReplayGap) lacksSummary() bool {
+func (g PreviewGap) lacksSummary() bool {
 	return g.Cause == usage.GapIndexing || errors.Is(g.Err, errNoSummary)
 }
 
 // onlyOfSummary reports whether the node's log may have the missing uses.
-func (g ReplayGap) onlyOfSummary() bool { return g.lacksSummary() || g.Cause == gapOverflow }
+func (g PreviewGap) onlyOfSummary() bool { return g.lacksSummary() || g.Cause == gapOverflow }
 
 // concerns reports whether the gap may hide uses of a key.
-func (g ReplayGap) concerns(k replayKey) bool {
+func (g PreviewGap) concerns(k previewKey) bool {
 	if g.Key != "" {
 		return g.Key == k.name
 	}
 	return g.reaches(k.created) && (g.Cause != usage.GapPublic || k.hasPublic)
 }
 
-func publicReplayGap(node fsm.NodeID, to time.Time) ReplayGap {
-	return ReplayGap{UseGap: UseGap{Node: node, Gap: usage.Gap{Cause: usage.GapPublic, To: to}}}
+func publicPreviewGap(node fsm.NodeID, to time.Time) PreviewGap {
+	return PreviewGap{UseGap: UseGap{Node: node, Gap: usage.Gap{Cause: usage.GapPublic, To: to}}}
 }
 
-func (u *Uses) replayGaps(q replayQuery, nodes []nodeSummary) (all []ReplayGap) {
+func (u *Evidence) previewGaps(q previewQuery, nodes []nodeSummary) (all []PreviewGap) {
 	for _, g := range u.gaps(q.now, nodes, q.Since) {
-		all = append(all, ReplayGap{UseGap: g})
+		all = append(all, PreviewGap{UseGap: g})
 	}
 	for _, n := range nodes {
 		if n.PublicSince.After(q.Since) && !q.Summary {
-			all = append(all, publicReplayGap(n.node.ID, n.PublicSince))
+			all = append(all, publicPreviewGap(n.node.ID, n.PublicSince))
 		}
 	}
 	return all
 }
 
 // gapsBesideLogs returns the gaps that remain when the logs were read in full. Logs have no operations with public keys.
-func gapsBesideLogs(gaps []ReplayGap) (left []ReplayGap) {
+func gapsBesideLogs(gaps []PreviewGap) (left []PreviewGap) {
 	for _, g := range gaps {
 		if g.lacksSummary() {
-			left = append(left, publicReplayGap(g.Node, g.To))
+			left = append(left, publicPreviewGap(g.Node, g.To))
 		} else if !g.onlyOfSummary() {
 			left = append(left, g)
 		}
@@ -83,9 +83,9 @@ func gapsBesideLogs(gaps []ReplayGap) (left []ReplayGap) {
 }
 
 // assessGaps drops the gaps that concern none of a page's keys, and says what follows from the others.
-func (q replayQuery) assessGaps(page *Replayed, keys []replayKey) {
+func (q previewQuery) assessGaps(page *PreviewPage, keys []previewKey) {
 	if !q.Summary { // the record of an incident lists every gap
-		page.Gaps = slices.DeleteFunc(page.Gaps, func(g ReplayGap) bool { return !slices.ContainsFunc(keys, g.concerns) })
+		page.Gaps = slices.DeleteFunc(page.Gaps, func(g PreviewGap) bool { return !slices.ContainsFunc(keys, g.concerns) })
 	}
 	page.UnknownGrants = grantsInGaps(q.now, keys, page.Gaps)
 	for _, g := range page.Gaps {
@@ -101,7 +101,7 @@ func (q replayQuery) assessGaps(page *Replayed, keys []replayKey) {
 }
 
 // grantsInGaps lists the grants through which the keys may have been used without a record.
-func grantsInGaps(s *fsm.State, keys []replayKey, gaps []ReplayGap) []string {
+func grantsInGaps(s *fsm.State, keys []previewKey, gaps []PreviewGap) []string {
 	anyAction := map[fsm.Scope]bool{} // false: only operations with public keys are missing
 	for _, k := range keys {
 		for _, g := range gaps {

@@ -12,11 +12,11 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// replayLines ends a page of Replay before its next key.
-const replayLines = 2000
+// previewLines ends a page of Preview before its next key.
+const previewLines = 2000
 
-// Replayed is a part of the past, summed up.
-type Replayed struct {
+// PreviewPage is a part of the past, summed up.
+type PreviewPage struct {
 	Lines      []UseLine
 	Grants     []string  // ids of those through which a use went, or may have
 	Needs      fsm.Needs // of the change
@@ -28,12 +28,12 @@ type Replayed struct {
 
 	// FromSummary is false for a page from the logs alone, which lacks the fields below.
 	FromSummary   bool
-	Gaps          []ReplayGap
+	Gaps          []PreviewGap
 	UnknownGrants []string // ids of the grants whose uses a gap may hide
 }
 
-// replayQuery is an authorised call of Replay.
-type replayQuery struct {
+// previewQuery is an authorised call of Preview.
+type previewQuery struct {
 	UseFilter
 	now     *fsm.State
 	then    *fsm.State  // after the change; nil if there is none
@@ -58,9 +58,11 @@ type UseKind struct {
 	Refused string // why the change would have refused it
 }
 
-// Replay sums up the uses that were made. With a change, which is tried and not made, only those that it would refuse and the present state would not.
-// Who oversees a path may ask about it, and hears of its keys only.
-func (u *Uses) Replay(ctx context.Context, c policy.Principal, f UseFilter, change func(*fsm.State) (fsm.Command, error), token string) (out Replayed, err error) {
+// Preview sums up past uses, and answers the RPC ReplayUses. Given a change, which it tries on a copy of the state, it counts
+// only the uses that the change would refuse and the present state would not. A caller who oversees a path gets only its keys.
+func (u *Evidence) Preview(
+	ctx context.Context, c policy.Principal, f UseFilter, change func(*fsm.State) (fsm.Command, error), token string,
+) (out PreviewPage, err error) {
 	now, err := u.plane.CurrentFor(ctx, c, fsm.ListGrants, fsm.Resource{})
 	if err != nil {
 		return out, err
@@ -71,7 +73,7 @@ func (u *Uses) Replay(ctx context.Context, c policy.Principal, f UseFilter, chan
 			return out, err
 		}
 	}
-	q := replayQuery{UseFilter: f, now: now}
+	q := previewQuery{UseFilter: f, now: now}
 	if err := q.authorize(c, cmd); err != nil {
 		return out, err
 	}
@@ -96,9 +98,9 @@ func (u *Uses) Replay(ctx context.Context, c policy.Principal, f UseFilter, chan
 		return out, err
 	}
 	if token == "" || strings.HasPrefix(token, keyTokenPrefix) {
-		out, err = u.replaySummaries(ctx, q, token)
+		out, err = u.previewSummaries(ctx, q, token)
 	} else {
-		out, err = u.replayLogs(ctx, q, token)
+		out, err = u.previewLogs(ctx, q, token)
 	}
 	if q.reader != nil && f.Key == "" && token == "" {
 		usesReader{now, c}.markHidden(&out, f.Prefix)
@@ -109,7 +111,7 @@ func (u *Uses) Replay(ctx context.Context, c policy.Principal, f UseFilter, chan
 }
 
 // authorize decides whether a caller may ask, and sets which keys they hear of. cmd is the change to try, or nil.
-func (q *replayQuery) authorize(c policy.Principal, cmd fsm.Command) error {
+func (q *previewQuery) authorize(c policy.Principal, cmd fsm.Command) error {
 	refusal := policy.Authorize(q.now, c, fsm.ReadUses, fsm.Resource{})
 	_, ofGrants := cmd.(fsm.ChangeGrants)
 	q.sees = func(on fsm.Resource) bool {

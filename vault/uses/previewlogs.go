@@ -14,11 +14,11 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// replayPages bounds the pages of the usage logs that one call of Replay reads.
-const replayPages = 50
+// previewPages bounds the pages of the usage logs that one call of Preview reads.
+const previewPages = 50
 
-// replayLogs answers one page of Replay from the logs alone.
-func (u *Uses) replayLogs(ctx context.Context, q replayQuery, token string) (Replayed, error) {
+// previewLogs answers one page of Preview from the logs alone.
+func (u *Evidence) previewLogs(ctx context.Context, q previewQuery, token string) (PreviewPage, error) {
 	tally := q.newTally()
 	page, err := u.readLogs(ctx, tally, token)
 	tally.fill(&page)
@@ -26,7 +26,7 @@ func (u *Uses) replayLogs(ctx context.Context, q replayQuery, token string) (Rep
 }
 
 // wholeLogs counts the uses in the logs. It returns nil unless it could read every record of the period.
-func (u *Uses) wholeLogs(ctx context.Context, q replayQuery) *replayTally {
+func (u *Evidence) wholeLogs(ctx context.Context, q previewQuery) *previewTally {
 	tally := q.newTally()
 	if page, err := u.readLogs(ctx, tally, ""); err != nil || page.Next != "" || len(page.Unanswered) > 0 {
 		return nil
@@ -35,11 +35,11 @@ func (u *Uses) wholeLogs(ctx context.Context, q replayQuery) *replayTally {
 }
 
 // readLogs adds the next records to a tally. Its result says only what is missing, and where to continue.
-func (u *Uses) readLogs(ctx context.Context, t *replayTally, token string) (Replayed, error) {
+func (u *Evidence) readLogs(ctx context.Context, t *previewTally, token string) (PreviewPage, error) {
 	f := t.UseFilter
 	f.Outcomes = []usage.Outcome{usage.Done, usage.NotVerified}
-	out := Replayed{Next: token}
-	for range replayPages {
+	out := PreviewPage{Next: token}
+	for range previewPages {
 		page, err := u.list(ctx, f, out.Next, control.MaxPage)
 		if err != nil {
 			return out, err
@@ -53,7 +53,7 @@ func (u *Uses) readLogs(ctx context.Context, t *replayTally, token string) (Repl
 				t.add(use.Node, use.past(), usage.Tally{Count: use.Uses(), First: use.Time, Last: use.Time})
 			}
 		}
-		if out.Next == "" || len(t.lines) >= replayLines {
+		if out.Next == "" || len(t.lines) >= previewLines {
 			break
 		}
 	}

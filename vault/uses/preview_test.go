@@ -40,9 +40,9 @@ func (w cluster) recordSignature(who fsm.Who, key fsm.KeyName, at time.Time) {
 	w.must(err)
 }
 
-func (w cluster) replayPage(token string) uses.Replayed {
+func (w cluster) previewPage(token string) uses.PreviewPage {
 	w.t.Helper()
-	page, err := w.Node("n1").Uses.Replay(w.t.Context(), w.Admin, uses.UseFilter{}, nil, token)
+	page, err := w.Node("n1").Uses.Preview(w.t.Context(), w.Admin, uses.UseFilter{}, nil, token)
 	w.must(err)
 	return page
 }
@@ -51,7 +51,7 @@ func (w cluster) replayPage(token string) uses.Replayed {
 func (w cluster) wantRefused(change fsm.ChangeGrants, count uint64, reason string) {
 	w.t.Helper()
 	command := func(*fsm.State) (fsm.Command, error) { return change, nil }
-	page, err := w.Node("n1").Uses.Replay(w.t.Context(), w.Admin, uses.UseFilter{}, command, "")
+	page, err := w.Node("n1").Uses.Preview(w.t.Context(), w.Admin, uses.UseFilter{}, command, "")
 	w.must(err)
 	wrong := func(l uses.UseLine) bool { return l.Count != count || !strings.HasSuffix(l.Refused, reason) }
 	if len(page.Lines) != int(min(count, 1)) || slices.ContainsFunc(page.Lines, wrong) {
@@ -90,7 +90,7 @@ func TestADryRunDoubtsConditionsThatTheSummaryLacks(t *testing.T) {
 	narrowing.Remove = []fsm.Rule{plain}
 	w.wantRefused(narrowing, 3, "depends on the time and the second factor")
 	w.Propose(narrowing)
-	if used := w.replayPage("").Grants; !slices.Equal(used, []string{narrow.ID()}) {
+	if used := w.previewPage("").Grants; !slices.Equal(used, []string{narrow.ID()}) {
 		t.Errorf("the used grants are %v", used)
 	}
 	w.wantRefused(fsm.ChangeGrants{Remove: []fsm.Rule{narrow}}, 3, "no grant")
@@ -131,25 +131,25 @@ func TestPagesHaveEachUseOnceAndAnOverflowConcernsOneKey(t *testing.T) {
 	w.Propose(adding(crowded, bobMay(fsm.OpSign, "pay/1")))
 	w.ArchiveUses()
 
-	first := w.replayPage("")
+	first := w.previewPage("")
 	if len(first.Gaps) != 1 || first.Gaps[0].Key != "pay/0" || !slices.Equal(first.UnknownGrants, []string{crowded.ID()}) {
 		t.Errorf("gaps %v, unknown grants %v", first.Gaps, first.UnknownGrants)
 	}
-	second := w.replayPage(first.Next)
+	second := w.previewPage(first.Next)
 	if lines := len(first.Lines) + len(second.Lines); lines != keys*usage.MaxLines || second.Next != "" {
 		t.Errorf("%d lines, and the token %q", lines, second.Next)
 	}
-	one, err := w.Node("n1").Uses.Replay(t.Context(), w.Admin, uses.UseFilter{Prefix: "pay/5"}, nil, "")
+	one, err := w.Node("n1").Uses.Preview(t.Context(), w.Admin, uses.UseFilter{Prefix: "pay/5"}, nil, "")
 	if err != nil || len(one.Lines) != usage.MaxLines {
 		t.Errorf("a prefix has %d lines: %v", len(one.Lines), err)
 	}
 	for _, token := range []string{"keys=", "keys=0,a", "keys=9999999,a", "nonsense"} {
-		_, err := w.Node("n1").Uses.Replay(t.Context(), w.Admin, uses.UseFilter{}, nil, token)
+		_, err := w.Node("n1").Uses.Preview(t.Context(), w.Admin, uses.UseFilter{}, nil, token)
 		if !errors.Is(err, control.ErrInvalid) {
 			t.Errorf("the token %q: %v", token, err)
 		}
 	}
-	if old := w.replayPage("n1:0"); old.FromSummary || len(old.Unanswered) == 0 {
+	if old := w.previewPage("n1:0"); old.FromSummary || len(old.Unanswered) == 0 {
 		t.Errorf("with a token of release 0.5: %+v", old)
 	}
 }
@@ -167,12 +167,12 @@ func TestGrantsAreUnknownOnceANodeWithoutASummaryHasArchived(t *testing.T) {
 	_, err := w.Node("n2").Crypto.MAC(t.Context(), bob, "mac", 0, nil)
 	w.must(err)
 	w.must(w.Node("n2").Uses.Log().Rotate(t.Context()))
-	page := w.replayPage("")
+	page := w.previewPage("")
 	if !slices.Equal(page.Grants, []string{macs.ID()}) || !slices.Equal(page.UnknownGrants, []string{verifies.ID()}) {
 		t.Errorf("with its log: %+v", page)
 	}
 	w.ArchiveUses()
-	if page := w.replayPage(""); len(page.UnknownGrants) != 3 || len(page.Unanswered) != 1 {
+	if page := w.previewPage(""); len(page.UnknownGrants) != 3 || len(page.Unanswered) != 1 {
 		t.Errorf("without its log: %+v", page)
 	}
 }

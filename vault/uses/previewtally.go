@@ -10,21 +10,21 @@ import (
 	"github.com/conclave-vault/conclave/vault/identity/access"
 )
 
-// replayTally judges uses, and adds them up for one page of Replay.
-type replayTally struct {
-	replayQuery
+// previewTally judges uses, and adds them up for one page of Preview.
+type previewTally struct {
+	previewQuery
 	lines    map[UseKind]usage.Tally
 	used     map[*fsm.Grant]bool
 	earliest time.Time // of the counted uses, if that is before Since
 	doubtful bool      // see access.Verdict.Doubtful
 }
 
-func (q replayQuery) newTally() *replayTally {
-	return &replayTally{replayQuery: q, lines: map[UseKind]usage.Tally{}, used: map[*fsm.Grant]bool{}}
+func (q previewQuery) newTally() *previewTally {
+	return &previewTally{previewQuery: q, lines: map[UseKind]usage.Tally{}, used: map[*fsm.Grant]bool{}}
 }
 
 // add counts a client's uses. If a change is tried, it counts them only if the change would refuse them.
-func (t *replayTally) add(node fsm.NodeID, p access.Past, uses usage.Tally) {
+func (t *previewTally) add(node fsm.NodeID, p access.Past, uses usage.Tally) {
 	kind := UseKind{Who: p.Who, Action: p.Action, Key: p.Key, From: p.From, Node: node}
 	switch {
 	case p.Action.Deed().Grantable():
@@ -54,7 +54,7 @@ func (t *replayTally) add(node fsm.NodeID, p access.Past, uses usage.Tally) {
 }
 
 // fill writes the totals into a page, the most frequent line first.
-func (t *replayTally) fill(page *Replayed) {
+func (t *previewTally) fill(page *PreviewPage) {
 	for kind, sum := range t.lines {
 		page.Lines = append(page.Lines, UseLine{kind, sum.Count, sum.Last})
 	}
