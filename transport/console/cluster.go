@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -173,6 +174,16 @@ func serving(s *vaultpb.StatusReply) (n int) {
 		}
 	}
 	return n
+}
+
+// everyNodeHas asks once for each page, and briefly. It reports false if the status cannot be read.
+func (v *visit) everyNodeHas(f since.Feature) bool {
+	if v.releases == nil {
+		ctx, cancel := context.WithTimeout(v.ctx(), glance)
+		defer cancel()
+		v.releases = cmp.Or(since.Status(ctx, v), &vaultpb.StatusReply{})
+	}
+	return f.Everywhere(v.releases)
 }
 
 // halted reports whether no node uses keys. It is a remark, and does not wait for a node that is gone.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/e2e/reads"
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
@@ -30,7 +31,7 @@ var moreReads = []string{
 	"key set-class shop/cards critical --dry-run", "class update standard --rotate-every 30d --dry-run",
 	"bulk rotate --prefix shop/ --dry-run", "bulk retire --prefix shop/ --idle-for 1d --reason test --dry-run",
 	"bulk retire --prefix shop/ --finished --reason test --dry-run", "key sign-off shop/rotated --below 2 --dry-run",
-	"bulk sign-off --prefix shop/rotated --below 2 --dry-run",
+	"bulk sign-off --prefix shop/rotated --below 2 --dry-run", "key sign-off shop/rotated --version 1 --dry-run",
 }
 
 // verdicts are the exit codes of reads that work, and answer no.
@@ -42,6 +43,7 @@ var newIn = map[string]uint32{ // by the feature level of the first release that
 	"key sign-off shop/rotated --below 2 --dry-run":                 5,
 	"bulk sign-off --prefix shop/rotated --below 2 --dry-run":       5,
 	"bulk retire --prefix shop/ --finished --reason test --dry-run": 5,
+	"key sign-off shop/rotated --version 1 --dry-run":               6,
 }
 
 // Operators install the new program first, so it reads from old nodes for as long as an upgrade takes.
@@ -52,7 +54,7 @@ func TestEveryReadWorksOnTheNodesOfARelease(t *testing.T) {
 		t.Run(release.Number, func(t *testing.T) {
 			t.Parallel()
 			r := newReader(t, release)
-			page := r.console()
+			page := r.console(r.new)
 			for _, line := range slices.Concat(reads.Small, reads.Searches, reads.Whole, moreReads) {
 				switch {
 				case line == "/passkeys": // only a node's own console has this page
@@ -63,6 +65,7 @@ func TestEveryReadWorksOnTheNodesOfARelease(t *testing.T) {
 					r.answersOthers(line)
 				}
 			}
+			r.offersSignOff()
 		})
 	}
 }
@@ -132,12 +135,24 @@ func (r *reader) answersOthers(line string) {
 	}
 }
 
+// offersSignOff opens a key's page as a caller who has the right destroy, but not the right sign-off.
+func (r *reader) offersSignOff() {
+	r.old.ok(`
+		pki issue --role user --name kim
+		grant kim destroy shop/rotated`)
+	status, body := r.console(r.new.as("kim"))("/key?name=shop/rotated")
+	offered := strings.Contains(body, "Sign off up to version 1")
+	if status != http.StatusOK || offered != (r.release.Level >= fsm.FinishedLevel) {
+		r.t.Errorf("a sign-off is offered: %t; status %d\n%s", offered, status, body)
+	}
+}
+
 var consoleLink = regexp.MustCompile(`(http://\S+/console/)\?\S+\n`)
 
 // console starts the new program's console, and returns a function that fetches one of its pages.
-func (r *reader) console() func(path string) (status int, body string) {
+func (r *reader) console(as shell) func(path string) (status int, body string) {
 	r.t.Helper()
-	p := spawn(r.new, "console")
+	p := spawn(as, "console")
 	var link []string
 	eventually(r.t, "the console prints its link", func() error {
 		if link = consoleLink.FindStringSubmatch(p.Output()); link == nil {
