@@ -85,12 +85,12 @@ func (g *Guide) publishPlan(report nodesocket.EpochReport) error {
 	if err := wholefile.Publish(g.path(planFile), text); err != nil {
 		return err
 	}
-	older := "\nCustodians with Conclave 0.3 need " + g.path(planFile) + "."
+	byFile := "\nCustodians who used conclave custodian answer can also continue with " + g.path(planFile) + "."
 	if g.admin != nil && g.admin.local {
-		older += fmt.Sprintf(" Read them the SHA-256 of the key of %s:\n  %s", g.admin.name, g.admin.key.Spoken("\n  "))
+		byFile += fmt.Sprintf(" Read them the SHA-256 of the key of %s:\n  %s", g.admin.name, g.admin.key.Spoken("\n  "))
 	}
 	g.say(fmt.Sprintf("%s\n\nCommands from step 1 continue by themselves. Any custodian whose command is not running needs %s, and runs:"+
-		"\n%s\n%s", older, g.path(requestFile), custodiansCommand, g.words()))
+		"\n%s\n%s", byFile, g.path(requestFile), custodiansCommand, g.words()))
 	return nil
 }
 
