@@ -5,18 +5,8 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
-
-// CalendarError explains the answer of a node that does not have ListCalendar. It returns other errors unchanged.
-func CalendarError(err error) error {
-	if kind.Of(err) != kind.Unsupported {
-		return err
-	}
-	return kind.New(kind.Unsupported, "the node runs release 0.5 or earlier, which has no calendar; ask an upgraded node",
-		map[string]string{kind.MetaTry: "conclave alerts"})
-}
 
 // CalendarGaps lists what is missing from a page of the calendar.
 func CalendarGaps(page *vaultpb.ListCalendarReply) (gaps []string) {
@@ -24,7 +14,7 @@ func CalendarGaps(page *vaultpb.ListCalendarReply) (gaps []string) {
 		gaps = append(gaps, "the dates of anything that you may not read")
 	}
 	for _, node := range page.GetSilentNodes() {
-		gaps = append(gaps, fmt.Sprintf("the dates of node %s, which is down or runs an earlier release", node))
+		gaps = append(gaps, fmt.Sprintf("the dates of node %s, which did not report them", node))
 	}
 	return gaps
 }

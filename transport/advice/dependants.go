@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 )
@@ -24,7 +25,7 @@ const (
 )
 
 // ErrNoDependants is the answer of a node that does not have ListDependants.
-var ErrNoDependants = kind.New(kind.Unsupported, "the node runs release 0.4 or earlier, which keeps no summary of callers", nil)
+var ErrNoDependants = since.ListDependants.Missing("the summary of callers")
 
 // Dependants is the answer to "what depends on these versions?".
 type Dependants struct {

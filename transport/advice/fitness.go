@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/health/topology"
@@ -52,17 +53,13 @@ func StandingWithFitness(n *vaultpb.NodeStatus) string {
 	return n.GetStanding()
 }
 
-// knowsFitness reports whether a node measures its fitness and passes on that of others. Both began with the release
-// that understands feature level 4, whatever the cluster's level is.
-func knowsFitness(n *vaultpb.NodeStatus) bool { return n.GetUnderstands() >= 4 }
-
 // FitnessSources returns the addresses of the upgraded nodes, if the status comes from a node that leaves fitness out.
 func FitnessSources(s *vaultpb.StatusReply) (addresses []string) {
-	if knowsFitness(nodeNamed(s, s.GetNode())) {
+	if since.Fitness.KnownTo(nodeNamed(s, s.GetNode())) {
 		return nil
 	}
 	for _, n := range s.GetNodes() {
-		if knowsFitness(n) && n.GetAddr() != "" {
+		if since.Fitness.KnownTo(n) && n.GetAddr() != "" {
 			addresses = append(addresses, n.GetAddr())
 		}
 	}
@@ -77,7 +74,7 @@ func UncheckedFitness(s *vaultpb.StatusReply, id string) string {
 	}
 	var old []string
 	for _, n := range s.GetNodes() {
-		if n.GetId() != id && n.GetVoter() && n.GetRole() != "unreachable" && !knowsFitness(n) {
+		if n.GetId() != id && n.GetVoter() && n.GetRole() != "unreachable" && !since.Fitness.KnownTo(n) {
 			old = append(old, n.GetId())
 		}
 	}

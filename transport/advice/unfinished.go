@@ -5,6 +5,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 )
@@ -16,7 +17,7 @@ func Unfinished(v *vaultpb.VersionDependants, destroying bool) string {
 	case v.GetFinish().GetFinished():
 		return ""
 	case r == nil && v.GetLastUsedAt() != nil:
-		return "it was used, and a node of release 0.5 cannot tell whether its callers have moved on"
+		return "it was used, and a node of " + since.Remainder.Older() + " cannot tell whether its callers have moved on"
 	case destroying && r.GetWrites() > r.GetRewraps():
 		return "stored data may need it: " + WritesAndRewraps(r)
 	case r.GetSigners() > 0:

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -131,7 +132,8 @@ func (e *endpoint) close() error {
 
 // invoke makes one attempt. If the node was not reached the error says so in the words of the cause.
 func (e *endpoint) invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	return e.explained(kind.Received(e.conn.Invoke(ctx, method, args, reply, opts...)))
+	err := kind.Received(e.conn.Invoke(ctx, method, args, reply, opts...))
+	return e.explained(since.ExplainMethod(method, err))
 }
 
 // explained puts the cause into the error of a node that was not reached.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -42,19 +43,13 @@ func (k Keys) SignOff(ctx context.Context, name string, below uint32, reason str
 	return signedOff(k.client.SignOff(ctx, &vaultpb.SignOffRequest{Name: name, Below: below, Reason: reason}))
 }
 
-// signOffVersionLevel is the feature level that [Keys.SignOffVersion] needs.
-const signOffVersionLevel = 6
-
 // SignOffVersion states that nobody needs one version, even if it is kept. It carries out a person's decision, so a job should not
 // call it for every version that [Keys.SignOff] skips. It needs the right and approvals to destroy the key. Below feature level 6
 // it gives kind.Unsupported.
 func (k Keys) SignOffVersion(ctx context.Context, name string, version uint32, reason string) (SignedOff, error) {
 	reply, err := k.client.SignOff(ctx, &vaultpb.SignOffRequest{Name: name, Version: version, Reason: reason})
-	if kind.Of(err) == kind.InvalidArgument { // a node of release 0.6 ignores the version, and complains of the missing range
-		status, _ := k.client.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
-		if level := status.GetFeatureLevel(); level != 0 && level < signOffVersionLevel {
-			err = kind.New(kind.Unsupported, "a sign-off of one version needs feature level 6", nil)
-		}
+	if kind.Of(err) == kind.InvalidArgument { // an older node ignores the version, and complains of the missing range
+		err = since.SignOffVersion.Explain(ctx, k.client, "a sign-off of one version", err)
 	}
 	return signedOff(reply, err)
 }

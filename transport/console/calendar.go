@@ -89,7 +89,7 @@ func calendarPage(v *visit) error {
 		PageToken: v.get("after"), PageSize: pageSize,
 	})
 	if err != nil {
-		return advice.CalendarError(err)
+		return err
 	}
 	view.Gaps = advice.CalendarGaps(reply)
 	view.Next = reply.GetNextPageToken()

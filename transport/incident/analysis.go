@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -117,7 +118,7 @@ func (a Analyst) Uses(ctx context.Context, req *vaultpb.ReplayUsesRequest, progr
 			return nil, err
 		}
 		if page.GetVersion() != req.GetVersion() {
-			return nil, errors.New("the node's release cannot tell versions apart here; upgrade it, or ask about the whole key")
+			return nil, errors.New(since.UsesOfVersion.Lacking("telling versions apart") + "; ask about the whole key")
 		}
 		AddCoverage(all, page)
 		for _, sum := range page.GetItems() {

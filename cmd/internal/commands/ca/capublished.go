@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/publish"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -26,21 +27,20 @@ func fetchPublished(ctx context.Context, c *client.Client, name, file string) ([
 	return reply.GetBody(), err
 }
 
-// fetchBundle is fetchPublished for a file that release 0.6 added. An older node answers as if the CA lacked the file,
+// fetchBundle is fetchPublished for a file of since.Bundles. An older node answers as if the CA lacked the file,
 // which would send the user looking for a fault in the CA. It warns of what the bundle lacks.
 func fetchBundle(ctx context.Context, e *cli.Env, c *client.Client, name, file string) ([]byte, error) {
-	const levelOfRelease = 5
 	reply, err := c.GetPublished(ctx, &vaultpb.GetPublishedRequest{Name: name, File: file})
 	if kind.Of(err) != kind.NotFound {
 		e.Warn(reply.GetWarnings())
 		return reply.GetBody(), err
 	}
-	status, statusErr := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
+	status := since.Status(ctx, c)
 	_, chainErr := fetchPublished(ctx, c, name, "-/chain.pem")
-	if statusErr != nil || chainErr != nil || status.GetFeatureLevel() >= levelOfRelease {
+	if status == nil || chainErr != nil || since.Bundles.Everywhere(status) {
 		return nil, err
 	}
-	return nil, kind.New(kind.NotFound, "a node of release 0.5 or earlier does not publish "+file+"; ask an upgraded node",
+	return nil, kind.New(kind.NotFound, since.Bundles.Lacking("publishing "+file)+"; ask an upgraded node",
 		map[string]string{kind.MetaTry: "conclave status"})
 }
 

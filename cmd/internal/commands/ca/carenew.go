@@ -8,7 +8,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
-	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -35,8 +35,7 @@ func (n *newIssuer) order(ctx context.Context, e *cli.Env, c *client.Client, req
 	}
 	switch order := reply.GetIssuer().GetAutoRenew(); {
 	case n.autoRenew && order == nil:
-		return kind.New(kind.Unsupported, "the node's release cannot renew a CA automatically",
-			map[string]string{kind.MetaTry: "conclave help upgrade"})
+		return since.AutoRenew.Missing("--auto-renew")
 	case order.GetObstacle() != "":
 		e.Say("warning: %s cannot renew itself: %s", name, order.GetObstacle())
 	}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/pem"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/certs/certname"
 	"github.com/conclave-vault/conclave/vault/issuer"
@@ -130,7 +130,7 @@ func (n *newIssuer) warnIfSubjectStays(e *cli.Env, text string) {
 		subject = r.Subject.String()
 	}
 	if subject == n.present.Subject.String() {
-		e.Say("warning: a node of release 0.6 or earlier has kept the subject; see: conclave help ca-same-subject")
+		e.Say("warning: a node of %s has kept the subject; see: conclave help ca-same-subject", since.Inherit.Older())
 	}
 }
 
@@ -151,9 +151,8 @@ func checkPublishFirst(ctx context.Context, c *client.Client, wait *durationpb.D
 	if err != nil {
 		return err
 	}
-	if level := status.GetFeatureLevel(); level < fsm.GenerationsLevel {
-		return kind.New(kind.Unsupported,
-			fmt.Sprintf("--publish-before needs feature level %d, and the cluster is at level %d", fsm.GenerationsLevel, level),
+	if !since.PublishFirst.InForce(status) {
+		return kind.New(kind.Unsupported, since.PublishFirst.NeedsLevel("--publish-before", status).Error(),
 			map[string]string{kind.MetaTry: "conclave help upgrade; or omit it, and have relying parties fetch the CRLs at once"})
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/since"
 )
 
 const productionHelp = "With --production, check the whole cluster of the current context instead, as an administrator. The report " +
@@ -76,8 +77,10 @@ func (f finding) withNext(next string) finding {
 
 func (f finding) open() bool { return f.State == stateMissing || f.State == stateUnseen }
 
-const unseenAdvice = "the node is down, runs an older release, waits for a mount, or cannot find this out; " +
-	"check it yourself, beginning on its machine with: conclave doctor --config FILE"
+func (d deployment) unseenAdvice() string {
+	return "the node is down, waits for a mount, or cannot find this out" + since.StorageChecks.OrOlder(d.status) +
+		"; check it yourself, beginning on its machine with: conclave doctor --config FILE"
+}
 
 // outOfSight is what leaves no trace in the cluster, and so has no effect on the exit code.
 var outOfSight = []string{
@@ -111,7 +114,7 @@ func assess(d deployment, accepted []string) readiness {
 		f := r.check(d)
 		f.Name = r.name
 		if f.State == stateUnseen {
-			f.Next = unseenAdvice
+			f.Next = d.unseenAdvice()
 		}
 		if f.open() {
 			f.Next = cmp.Or(f.Next, r.next)

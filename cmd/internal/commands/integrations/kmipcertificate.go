@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
@@ -89,8 +90,9 @@ func (o onboarding) issue(e *cli.Env, cmd *cobra.Command, c *client.Client, file
 	leaf, errLeaf := x509.ParseCertificate(reply.GetCertificate())
 	ca, errCA := x509.ParseCertificate(reply.GetCa())
 	if errLeaf != nil || errCA != nil || leaf.CheckSignatureFrom(ca) != nil {
-		e.Say("warning: the certificate does not verify against %s, because that needs an unsealed node of release 0.4 or later; "+
-			"the cluster accepts it, but an appliance may not", files.CA)
+		e.Say("warning: the certificate does not verify against %s, because no unsealed node signed it%s; "+
+			"the cluster accepts it, but an appliance may not",
+			files.CA, since.ChainedCertificate.OrOlder(since.Status(cmd.Context(), c)))
 	}
 	return reply.GetRecord(), nil
 }

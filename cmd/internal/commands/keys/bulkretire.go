@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -92,7 +93,7 @@ func (j job) planRetirement(
 	p := retirementPlan{keys: len(j.Keys), outcomes: map[string]string{}, stays: map[*vaultpb.VersionDependants]stay{}}
 	listed, err := c.ListClasses(ctx, &vaultpb.ListClassesRequest{})
 	if err == nil && j.Finished {
-		err = checkLevel(ctx, c, "--finished", fsm.FinishedLevel)
+		err = since.IfFinished.CheckLevel(ctx, c, "--finished")
 	}
 	if err != nil {
 		return p, err

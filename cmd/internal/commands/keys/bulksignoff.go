@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -145,7 +146,7 @@ func (j job) signOffKey(ctx context.Context, c *client.Client, k chosenKey, dry 
 
 // planSignOffs tries each key, and names the callers for whom the job speaks.
 func (j job) planSignOffs(ctx context.Context, b *batch, c *client.Client, plan []keyResult) error {
-	if err := checkLevel(ctx, c, "a sign-off", fsm.FinishedLevel); err != nil {
+	if err := since.SignOff.CheckLevel(ctx, c, "a sign-off"); err != nil {
 		return err
 	}
 	results := make([]keySignOffResult, len(plan))

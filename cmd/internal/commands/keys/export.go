@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -210,8 +211,7 @@ func (x *export) forCloud(cmd *cobra.Command, c *client.Client, form hsm.Form) e
 		return err
 	}
 	if len(reply.GetWarnings()) == 0 && hsm.MayBePadded(hsm.Algorithm(reply.GetAlgorithm())) {
-		status, _ := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true}) // a warning must not fail a finished export
-		if mayPad(status, reply) {
+		if mayPad(since.Status(cmd.Context(), c), reply) {
 			e.Say("warning: node %s does not remove SoftHSM's padding: if SoftHSM has ever wrapped the key, a strict DER "+
 				"parser may refuse it; upgrade the nodes, and export again", reply.GetNode())
 		}
@@ -219,11 +219,10 @@ func (x *export) forCloud(cmd *cobra.Command, c *client.Client, form hsm.Form) e
 	return nil
 }
 
-// mayPad judges the exporter by the cluster's status, because a reply from release 0.4 has no warnings.
+// mayPad judges the exporter by the cluster's status, because an older node neither removes the padding nor warns of it.
 func mayPad(status *vaultpb.StatusReply, reply *vaultpb.ExportKeyReply) bool {
-	const removesPadding = 4 // the feature level of the first release that does
 	return slices.ContainsFunc(status.GetNodes(), func(n *vaultpb.NodeStatus) bool {
-		older := n.GetVersion() != "" && n.GetUnderstands() < removesPadding
+		older := n.GetVersion() != "" && !since.ExportWarnings.KnownTo(n)
 		return n.GetId() == reply.GetNode() && (older || hsm.PadsExports(n.GetHsm(), hsm.Algorithm(reply.GetAlgorithm())))
 	})
 }
@@ -274,7 +273,7 @@ func (x *export) deliverForCloud(plan cloudimport.Plan, files cloudimport.Files,
 		result = result.With("import_token", files.Token)
 	}
 	if reply.GetCloud() == "" {
-		e.Say("warning: the node is of release 0.3 or earlier, and has recorded the wrapping key's fingerprint but not the destination")
+		e.Say("warning: only the wrapping key's fingerprint is recorded: %s", since.ExportDestination.Lacking("recording the destination"))
 	}
 	e.Warn(append(plan.Warnings(), reply.GetWarnings()...))
 	if err := written(e, result, int64(len(file)), files.Wrapped); err != nil || e.Structured() {

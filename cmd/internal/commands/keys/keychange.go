@@ -2,6 +2,7 @@ package keys
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -110,7 +112,7 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 		if err == nil {
 			err = checkRefusal(req, reply.GetKey())
 		} else if ch.action == vaultpb.KeyAction_KEY_ACTION_REOPEN {
-			err = explainLevel(cmd.Context(), c, "reopening a version", fsm.FinishedLevel, err)
+			err = since.Reopen.Explain(cmd.Context(), c, "reopening a version", err)
 		}
 		if advice.Urgent(req) && reply != nil {
 			warnOfCopies(e, reply.GetKey(), req)
@@ -210,7 +212,7 @@ func refuseSignaturesFlag(c *cobra.Command, refuse *bool) {
 		"make every verification with the compromised versions fail permanently, also of genuine signatures and MACs")
 }
 
-// checkRefusal notices a node of release 0.3 or earlier, which ignores the request to refuse signatures.
+// checkRefusal notices an older node, which ignores the request to refuse signatures.
 func checkRefusal(req *vaultpb.ChangeKeyRequest, after *vaultpb.Key) error {
 	refused := func(v *vaultpb.KeyVersion) bool {
 		return v.GetSignaturesRefused() || fsm.StateNamed(v.GetState()).Destroyed()
@@ -218,8 +220,8 @@ func checkRefusal(req *vaultpb.ChangeKeyRequest, after *vaultpb.Key) error {
 	if !req.GetRefuseSignatures() || slices.ContainsFunc(after.GetVersions(), refused) {
 		return nil
 	}
-	return kind.New(kind.Unsupported, "the compromise is recorded, but its signatures still verify with a warning: "+
-		"refusing them needs release 0.4 on every node, and feature level 3", nil)
+	return fmt.Errorf("the compromise is recorded, but its signatures still verify with a warning: %w",
+		since.RefuseSignatures.NeedsLevel("refusing them", nil))
 }
 
 // warnOfSwitch follows a command that may have changed the version with which a CA issues. The key may be nil.

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/since"
 )
 
 // maxKeyring bounds the earlier keyring, in bytes. The certificate of one version has less than 3 KiB.
@@ -59,8 +60,9 @@ func pgpKeyring(e *cli.Env) *cobra.Command {
 				continue
 			}
 			if v.state == client.KeyPreActive && kind.Of(err) == kind.KeyState { // the node's hint would have it activated early
-				return kind.New(kind.KeyState, fmt.Sprintf("version %d cannot be published before it signs: its primary version cannot "+
-					"sign, or the node runs release 0.6 or earlier", n), map[string]string{kind.MetaTry: "conclave status"})
+				why := fmt.Sprintf("version %d cannot be published before it signs: its primary version cannot sign%s",
+					n, since.SelfSignature.OrOlder(since.Status(cmd.Context(), c)))
+				return kind.New(kind.KeyState, why, map[string]string{kind.MetaTry: "conclave status"})
 			}
 			if err != nil {
 				return cli.Interrupted(err)

@@ -1,7 +1,6 @@
 package keys
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -34,7 +34,7 @@ func keySignOff(e *cli.Env) *cobra.Command {
 			for _, held := range advice.HeldDestructions(reply.GetKey()) {
 				e.Say("%s", held)
 			}
-			return e.Show(reply, explainLevel(cmd.Context(), c, "a sign-off", fsm.FinishedLevel, err))
+			return e.Show(reply, since.SignOff.Explain(cmd.Context(), c, "a sign-off", err))
 		}
 		if req.GetBelow() == 0 && req.GetVersion() == 0 {
 			return cli.BadArgument("--below must name the version that was primary when the re-encryption began",
@@ -75,9 +75,9 @@ func signOff(ctx context.Context, e *cli.Env, c *client.Client, req *vaultpb.Sig
 	warnOfObjections(e, req, before.GetKey(), reply)
 	switch {
 	case err != nil && req.GetVersion() != 0:
-		return explainLevel(ctx, c, "a sign-off with --version", fsm.KeptLevel, err)
+		return since.SignOffVersion.Explain(ctx, c, "a sign-off with --version", err)
 	case err != nil:
-		return explainLevel(ctx, c, "a sign-off", fsm.FinishedLevel, err)
+		return since.SignOff.Explain(ctx, c, "a sign-off", err)
 	}
 	if others := otherCallers(reply); len(others) > 0 {
 		e.Say("warning: the sign-off also speaks for these callers: %s", strings.Join(others, ", "))
@@ -157,28 +157,4 @@ func otherCallers(reply *vaultpb.SignOffReply) (names []string) {
 		names = append(names, plain.Count(more, "unnamed caller"))
 	}
 	return names
-}
-
-// explainLevel replaces the error of a node that does not know a method, an action or a field of a feature level. To such a
-// node, an unknown action is one for which nobody has the right, and a request without its unknown field is invalid.
-func explainLevel(ctx context.Context, c *client.Client, what string, needed uint32, err error) error {
-	if k := kind.Of(err); k == kind.Unsupported || k == kind.InvalidArgument || k == kind.Denied {
-		return cmp.Or(checkLevel(ctx, c, what, needed), err)
-	}
-	return err
-}
-
-// levelReleases names the release that introduced each feature level that checkLevel is asked about.
-var levelReleases = map[uint32]string{fsm.FinishedLevel: "0.6", fsm.KeptLevel: "0.7"}
-
-// checkLevel fails if the cluster is known to be below a feature level. It only explains: the cluster decides.
-func checkLevel(ctx context.Context, c *client.Client, what string, needed uint32) error {
-	status, _ := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
-	level := status.GetFeatureLevel()
-	if level == 0 || level >= needed {
-		return nil
-	}
-	why := fmt.Sprintf("%s needs release %s on every node and feature level %d, and the cluster is at level %d",
-		what, levelReleases[needed], needed, level)
-	return kind.New(kind.Unsupported, why, map[string]string{kind.MetaTry: "conclave level show"})
 }

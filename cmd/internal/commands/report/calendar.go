@@ -73,7 +73,7 @@ func (r *calendarReport) list(ctx context.Context, c *client.Client, q *vaultpb.
 	next := func(q *vaultpb.ListCalendarRequest, token string) { q.PageToken = token }
 	for page, err := range client.Pages(ctx, c.ListCalendar, q, next) {
 		if err != nil {
-			return advice.CalendarError(err)
+			return err
 		}
 		r.Index = page.GetIndex()
 		r.Partial = r.Partial || page.GetPartial()
