@@ -30,7 +30,7 @@
 //
 //	fold.go, tally.go   count records in memory, in lines and periods
 //	index.go            catches up with the log, and saves
-//	store.go, pages.go  the file, and its checks
+//	store.go            the file, and its checks
 //	lookup.go, seek.go  answer questions
 //	widefilter.go       finds a key's records among those of very many keys
 //	handover.go         sends a summary to another node

@@ -18,6 +18,7 @@ import (
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/conclave-vault/conclave/internal/boltcheck"
 	"github.com/conclave-vault/conclave/internal/datakey"
 )
 
@@ -38,6 +39,8 @@ const (
 	chunkVersions = 256
 	// shardBits of a key's tag choose its shard. A query checks the whole shard: some 250 entries among a million.
 	shardBits = 12
+	// pageBytes is the size of bbolt's pages in this file, whatever the machine's is.
+	pageBytes = 4096
 )
 
 var errDamaged = errors.New("the usage summary is damaged")
@@ -144,6 +147,23 @@ func openStore(path string, key *datakey.Key, maxBytes int64, noSync bool) (s *s
 	}
 	s.spansSaved = s.state.Progress.Head.Next
 	return s, spans, nil
+}
+
+// checkPages treats a file that cannot be read as damaged too, so that it is replaced.
+func checkPages(file *os.File, size int64) error {
+	buckets := 0
+	onlyOne := func([]byte) error { // load checks its name
+		buckets++
+		if buckets > 1 {
+			return errors.New("it has more than one bucket")
+		}
+		return nil
+	}
+	layout := boltcheck.Layout{PageBytes: pageBytes, FreeList: true, Bucket: onlyOne}
+	if _, err := boltcheck.Check(file, size, layout); err != nil {
+		return fmt.Errorf("%w: %w", errDamaged, err)
+	}
+	return nil
 }
 
 func (s *store) load(tx *bbolt.Tx) (spans []span, err error) {

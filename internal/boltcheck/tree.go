@@ -1,0 +1,133 @@
+package boltcheck
+
+import "bytes"
+
+const (
+	elementBytes      = 16
+	bucketFlag        = 0x01 // of a leaf's element
+	bucketHeaderBytes = 16
+
+	// maxDepth bounds the recursion. A tree of this depth would have billions of pages.
+	maxDepth = 32
+)
+
+// element is an entry of a branch, which has a key and a child, or of a leaf, which has all but the child.
+type element struct {
+	key, value []byte
+	flags      uint32
+	child      uint64
+}
+
+// parseElement reads the element at the start of b, which reaches to the end of its page. Offsets count from that start.
+//
+//	branch  u32 offset ‖ u32 key length ‖ u64 child
+//	leaf    u32 flags ‖ u32 offset ‖ u32 key length ‖ u32 value length
+func parseElement(b []byte, branch bool) (e element, inBounds bool) {
+	field := func(n int) uint64 { return uint64(native.Uint32(b[4*n:])) }
+	var offset, keyBytes, valueBytes uint64
+	if branch {
+		offset = field(0)
+		keyBytes = field(1)
+		e.child = native.Uint64(b[8:])
+	} else {
+		e.flags = native.Uint32(b)
+		offset = field(1)
+		keyBytes = field(2)
+		valueBytes = field(3)
+	}
+	if offset+keyBytes+valueBytes > uint64(len(b)) {
+		return element{}, false
+	}
+	e.key = b[offset:][:keyBytes]
+	e.value = b[offset+keyBytes:][:valueBytes]
+	return e, true
+}
+
+// subtree is what a page inherits from the pages above it.
+type subtree struct {
+	low, high []byte // its keys are at least low, and less than high; nil: no bound
+	depth     int
+	leaf      func(page uint64, e element) error
+}
+
+func (s subtree) admits(key []byte) bool {
+	return bytes.Compare(key, s.low) >= 0 && (s.high == nil || bytes.Compare(key, s.high) < 0)
+}
+
+// tree checks a page and all pages below it.
+func (c *checker) tree(id uint64, within subtree) error {
+	if within.depth > maxDepth {
+		return badPage(id, "is nested too deeply")
+	}
+	page, err := c.read(id)
+	if err != nil {
+		return err
+	}
+	return c.node(id, page, within)
+}
+
+// node is tree for a page that has been read.
+func (c *checker) node(id uint64, page []byte, within subtree) error {
+	kind := native.Uint16(page[headerType:])
+	count := int(native.Uint16(page[headerCount:]))
+	branch := kind == branchPage && count > 0
+	if (!branch && kind != leafPage) || headerBytes+count*elementBytes > len(page) {
+		return badPage(id, "is neither branch nor leaf")
+	}
+	elements := make([]element, count)
+	for i := range elements {
+		e, inBounds := parseElement(page[headerBytes+i*elementBytes:], branch)
+		if !inBounds {
+			return badPage(id, "has an element that is out of bounds")
+		}
+		if !within.admits(e.key) || (i > 0 && bytes.Compare(elements[i-1].key, e.key) >= 0) {
+			return badPage(id, "has a key that is out of order")
+		}
+		elements[i] = e
+	}
+	for i, e := range elements {
+		var err error
+		if branch {
+			below := subtree{low: e.key, high: within.high, depth: within.depth + 1, leaf: within.leaf}
+			if i+1 < count {
+				below.high = elements[i+1].key
+			}
+			err = c.tree(e.child, below)
+		} else {
+			err = within.leaf(id, e)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// bucket checks an element of the root tree. Its value is u64 root ‖ u64 sequence, followed by a page if the root is 0.
+func (c *checker) bucket(id uint64, bucket element) error {
+	if bucket.flags != bucketFlag || len(bucket.value) < bucketHeaderBytes {
+		return badPage(id, "has an element that is not a bucket")
+	}
+	if c.Bucket != nil {
+		if err := c.Bucket(bucket.key); err != nil {
+			return err
+		}
+	}
+	contents := subtree{leaf: func(page uint64, e element) error {
+		if e.flags != 0 {
+			return badPage(page, "has an element that is not a value")
+		}
+		if c.Key == nil {
+			return nil
+		}
+		return c.Key(bucket.key, e.key)
+	}}
+	if root := native.Uint64(bucket.value); root != 0 {
+		return c.tree(root, contents)
+	}
+	inline := bucket.value[bucketHeaderBytes:]
+	if len(inline) < headerBytes {
+		return badPage(id, "has a truncated bucket")
+	}
+	return c.node(id, inline, contents)
+}
