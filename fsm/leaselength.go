@@ -18,7 +18,7 @@ type LeaseLength struct {
 
 // LeaseLength returns the length of serving leases, or false if the feature level has no record of it.
 func (s *State) LeaseLength() (LeaseLength, bool) {
-	return s.cluster.Lease, !s.Initialised() || s.FeatureLevel() >= leaseLevel
+	return s.cluster.Lease, !s.Initialised() || s.FeatureLevel() >= LeaseLevel
 }
 
 // SetLeaseLength changes the length of serving leases. With Expired, it records instead that the last long lease has expired.

@@ -42,7 +42,7 @@ func (c RaiseFeatureLevel) apply(x *execution) error {
 		return x.halt("it raises the feature level to %d, and this release understands %d", c.Level, FeatureLevel)
 	}
 	x.state.cluster.FeatureLevel = c.Level
-	if c.Level == leaseLevel { // until now each leader granted by its own setting
+	if c.Level == LeaseLevel { // until now each leader granted by its own setting
 		x.state.cluster.Lease = LeaseLength{Shortened: x.index}
 	}
 	if c.Level == FinishedLevel {

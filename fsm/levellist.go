@@ -29,6 +29,9 @@ const (
 	// spelling.
 	ForeignNamesLevel = 2
 
+	// alikeNamesLevel is the feature level from which a restriction reaches an external name in any letter case.
+	alikeNamesLevel = 2
+
 	// AWSCredentialLevel is the feature level from which a token can be an AWS credential.
 	AWSCredentialLevel = 2
 
@@ -70,14 +73,14 @@ const (
 	// strictKindLevel is the feature level from which every use that a kind's row does not list is refused.
 	strictKindLevel = 3
 
-	// leaseLevel is the feature level from which the state holds the length of serving leases.
-	leaseLevel = 3
+	// LeaseLevel is the feature level from which the state holds the length of serving leases.
+	LeaseLevel = 3
 
 	// namedLockdownLevel is the feature level from which a request and an event name the lockdowns that a key leaves.
 	namedLockdownLevel = 3
 
-	// misuseLevel is the feature level from which the state records attempts that raise an alert.
-	misuseLevel = 3
+	// MisuseLevel is the feature level from which the state records attempts that raise an alert.
+	MisuseLevel = 3
 
 	// objectRepairLevel is the feature level from which officers rename objects, and a cancelled destruction makes one
 	// active again.
@@ -88,6 +91,12 @@ const (
 
 	// presumedLevel is the feature level from which a record keeps what is presumed apart from what is known.
 	presumedLevel = 3
+
+	// ReleaseLimitsLevel is the feature level from which a release of keys can also free their usage limits.
+	ReleaseLimitsLevel = 3
+
+	// tronSolanaLevel is the feature level from which a wallet can be on Tron or Solana.
+	tronSolanaLevel = 3
 
 	// shortDestinationLevel is the feature level from which a destination can be as short as a symbol.
 	shortDestinationLevel = 3

@@ -144,7 +144,7 @@ type Misuses struct{ state *State }
 func (s *State) Misuses() Misuses { return Misuses{s} }
 
 // Recorded reports whether the cluster's feature level has such records.
-func (ms Misuses) Recorded() bool { return ms.state.FeatureLevel() >= misuseLevel }
+func (ms Misuses) Recorded() bool { return ms.state.FeatureLevel() >= MisuseLevel }
 
 // Open goes through the records that nobody has acknowledged, of one kind or ("") of all.
 func (ms Misuses) Open(kind MisuseKind) iter.Seq[*Misuse] {

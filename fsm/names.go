@@ -75,7 +75,7 @@ func (k *Key) NamesAlike(who Who) bool {
 }
 
 // matchesAlike reports whether Apply uses the wider matching.
-func (c *Cluster) matchesAlike() bool { return c.FeatureLevel >= 2 }
+func (c *Cluster) matchesAlike() bool { return c.FeatureLevel >= alikeNamesLevel }
 
 // reaches reports whether a restriction of one name applies to another, by the rule of the cluster's feature level.
 func (c *Cluster) reaches(restricted, who Who) bool {

@@ -23,20 +23,24 @@ const (
 // its values are in the results and refusals of stored entries. See "Adding a chain" in vault/wallet/DESIGN.md.
 var families = []family{
 	{
-		name: Ethereum, title: "Ethereum", level: 2, curve: "secp256k1", algorithms: []string{"ecdsa-secp256k1", "bip32-secp256k1"},
+		name: Ethereum, title: "Ethereum", level: walletLevel,
+		curve: "secp256k1", algorithms: []string{"ecdsa-secp256k1", "bip32-secp256k1"},
 		coin: Asset{Symbol: "ETH", Decimals: 18}, exclusion: byNonce, messages: true,
 		fields: []ruleField{fieldChainID, fieldTokens, fieldCalls, fieldTypedData, fieldSafes, fieldMaxCalldata, fieldDataPerByte},
 	},
 	{
-		name: Bitcoin, title: "Bitcoin", level: 2, curve: "secp256k1", algorithms: []string{"ecdsa-secp256k1", "bip32-secp256k1"},
+		name: Bitcoin, title: "Bitcoin", level: walletLevel,
+		curve: "secp256k1", algorithms: []string{"ecdsa-secp256k1", "bip32-secp256k1"},
 		coin: Asset{Symbol: "BTC", Decimals: 8}, exclusion: byInputs,
 	},
 	{
-		name: Tron, title: "Tron", level: 3, curve: "secp256k1", algorithms: []string{"ecdsa-secp256k1", "bip32-secp256k1"},
+		name: Tron, title: "Tron", level: tronSolanaLevel,
+		curve: "secp256k1", algorithms: []string{"ecdsa-secp256k1", "bip32-secp256k1"},
 		coin: Asset{Symbol: "TRX", Decimals: 6}, exclusion: byBytes, delegates: true, fields: []ruleField{fieldTokens, fieldDataPerByte},
 	},
 	{
-		name: Solana, title: "Solana", level: 3, curve: "Ed25519", algorithms: []string{"ed25519"},
+		name: Solana, title: "Solana", level: tronSolanaLevel,
+		curve: "Ed25519", algorithms: []string{"ed25519"},
 		coin: Asset{Symbol: "SOL", Decimals: 9}, exclusion: byBytes, fields: []ruleField{fieldTokens},
 	},
 }

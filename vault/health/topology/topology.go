@@ -69,7 +69,7 @@ func (v View) TimersTooLong() bool {
 
 // LeaseTooShort reports whether the node has chosen the long timers in a cluster whose feature level cannot lengthen the lease to match.
 func (v View) LeaseTooShort(featureLevel uint32) bool {
-	return featureLevel < 3 && v.Setting == "" && v.AcrossSites && slices.ContainsFunc(v.Links, Link.BetweenSites)
+	return featureLevel < fsm.LeaseLevel && v.Setting == "" && v.AcrossSites && slices.ContainsFunc(v.Links, Link.BetweenSites)
 }
 
 // Mislabelled returns the node's datacenter label if a node in another site has it too; otherwise it returns "". Different labels on

@@ -38,8 +38,9 @@ func recounted(w io.Writer, e fsm.Recounted) {
 
 func unusable(w io.Writer, e recovery.Unusable) {
 	release := "conclave key release --all --limits"
-	if e.Level < 3 {
-		release += fmt.Sprintf("\n(That needs feature level 3, and the cluster is at level %d. First run: conclave level raise)", e.Level)
+	if e.Level < fsm.ReleaseLimitsLevel {
+		release += fmt.Sprintf("\n(That needs feature level %d, and the cluster is at level %d. First run: conclave level raise)",
+			fsm.ReleaseLimitsLevel, e.Level)
 	}
 	listKeys(w, e.Limited, "these keys are refused, because nobody knows how much of their usage limit was spent last",
 		"To make them usable, an administrator runs: "+release)
