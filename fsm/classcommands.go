@@ -247,14 +247,19 @@ func (is Class) amountsTo(was Class) []Action {
 
 // hastens lists what happens to keys sooner than in another class: a period is a date for each of them.
 func (is Class) hastens(was Class) (all []Action) {
-	if longer(was.OriginatorPeriod, is.OriginatorPeriod) || longer(was.RecipientPeriod, is.RecipientPeriod) ||
-		longer(was.AutoDestroy, is.AutoDestroy) {
+	var effects ControlEffect
+	for c := range Controls() {
+		if c.tightened(is, was) {
+			effects |= c.effects
+		}
+	}
+	if effects&DeactivatesVersions != 0 {
 		all = append(all, ActionDeactivate)
 	}
-	if longer(was.DataLifetime, is.DataLifetime) || longer(was.AutoDestroy, is.AutoDestroy) {
+	if effects&DestroysVersions != 0 {
 		all = append(all, ActionDestroy)
 	}
-	if longer(was.RotateEvery, is.RotateEvery) || longer(was.RotateUses, is.RotateUses) || is.PublishBefore > was.PublishBefore {
+	if effects&RotatesKeys != 0 {
 		all = append(all, ActionOf(RotateKey{}))
 	}
 	return all

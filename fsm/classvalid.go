@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -66,15 +67,19 @@ func validAlgorithms(c Class) error {
 	return nil
 }
 
+// boundedPeriods lists the controls to which MinPeriod and MaxPeriod apply, in the order of their fields. A refusal names
+// the first invalid one and must replay with the same text, so the table's order cannot be used.
+var boundedPeriods = sync.OnceValue(func() []Control {
+	bounded := slices.DeleteFunc(slices.Collect(Controls()), func(c Control) bool { return c.noun == ownBounds })
+	slices.SortFunc(bounded, func(a, b Control) int { return slices.Compare(a.field().Index, b.field().Index) })
+	return bounded
+})
+
 func validPeriods(c Class) error {
-	for _, p := range []struct {
-		what string
-		d    time.Duration
-	}{{"originator period", c.OriginatorPeriod}, {"recipient period", c.RecipientPeriod}, {"rotation period", c.RotateEvery},
-		{"certificate lifetime", c.CertificateLife}, {"protection of versions in use", c.ProtectInUse},
-		{"data lifetime", c.DataLifetime}, {"time of publication", c.PublishBefore}, {"time before an automatic destruction", c.AutoDestroy}} {
-		if p.d != 0 && (p.d < MinPeriod || p.d > MaxPeriod || p.d%time.Millisecond != 0) {
-			return invalid("the %s is %s: it must be whole milliseconds between %s and 100 years, or 0 for none", p.what, p.d, MinPeriod)
+	for _, p := range boundedPeriods() {
+		if d := p.period(c); d != 0 && (d < MinPeriod || d > MaxPeriod || d%time.Millisecond != 0) {
+			return invalid("the %s is %s: it must be whole milliseconds between %s and 100 years, or 0 for none",
+				p.noun, d, MinPeriod)
 		}
 	}
 	switch {

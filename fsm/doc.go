@@ -26,7 +26,7 @@
 //	dates and destruction  schedule, duecommand, ending, erasure, inuse, tombstone, finished, signoff, signoffgrant, reopen, steps,
 //	                       rollover, autodestroy, renewal, renewaldates, renewalorder, versionlimit, signoffrange, kept, keptreports,
 //	                       keptraise, keptrestore
-//	classes                classes, classcommands, classorder, classvalid, admission, skipped
+//	classes                classes, classcommands, classcontrols, classorder, classvalid, admission, skipped
 //	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch
 //	use budgets            budget, budgetview, reserve, uses, useaccount, usecommands
 //	issuers                issuer, issued, issuerstop, issuerswitch
@@ -53,6 +53,7 @@
 //	a key operation    a constant and a row in actions.go; vault/keyinfo/keyops lists the keys that support it
 //	a field            a line in the struct, with the next free number: log, snapshot and digest follow. Older releases refuse it, so it
 //	                   declares a level that is not released, as a new row of actions.go does: see levelneeds.go
+//	a class control    a field of Class, and a row in classcontrols.go. Tests ask for its API field, converters and flag
 //	a kind of object   a field of State and a row of kinds, both in state.go
 //	a rule for use     a row of stops in permit.go; if it looks at more than the key and its class, also what
 //	                   vault/guard compares before it remembers an answer (decisions.go)

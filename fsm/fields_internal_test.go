@@ -49,7 +49,14 @@ func TestEveryFieldOfAClassIsAControl(t *testing.T) {
 	for f := range reflect.TypeFor[Class]().Fields() {
 		var is Class
 		some(reflect.ValueOf(&is).Elem().FieldByIndex(f.Index))
-		if told := named(func(c control) bool { return c.value(is) != c.value(Class{}) }); (len(told) == 0) != slices.Contains(others, f.Name) {
+		told := named(func(c Control) bool { return c.value(is) != c.value(Class{}) })
+		for _, name := range told {
+			c := ControlNamed(name)
+			if c.field().Name != f.Name || c.IsPeriod() != (f.Type == reflect.TypeFor[time.Duration]()) {
+				t.Errorf("the control %s reads %s, but does not have that field's name and type", name, f.Name)
+			}
+		}
+		if (len(told) == 0) != slices.Contains(others, f.Name) {
 			t.Errorf("%s is the controls %q: it needs a row in controls, or stands among the others here", f.Name, told)
 		}
 	}
@@ -128,6 +135,15 @@ func TestEverythingInTheStateIsJudgedForGraces(t *testing.T) {
 			if !slices.Contains(strings.Fields(compared+" "+others), f.Name) {
 				t.Errorf("%s: can a restriction of it forbid a decryption? Then graceWatch must compare it; else it stands among the others here", f.Name)
 			}
+		}
+	}
+}
+
+// A misspelt name, or a form of a form, would escape the deny rules for the action.
+func TestAFormIsGrantedAsAnActionThatGrantsCanName(t *testing.T) {
+	for d := range Deeds() {
+		if as := d.grantedAs.Deed(); d.grantedAs != itself && (!as.Grantable() || as.grantedAs != itself) {
+			t.Errorf("%s is granted as %s, which no grant can name", d.Action, d.grantedAs)
 		}
 	}
 }

@@ -36,14 +36,6 @@ var dueNames = map[DueKind]string{
 // String is the kind in a word.
 func (k DueKind) String() string { return dueNames[k] }
 
-// control of a class that makes it due.
-func (k DueKind) control() string {
-	return map[DueKind]string{
-		DueRotate: "rotate_every", DueUses: "rotate_uses", DueDeactivate: "originator_period", DueProcessingEnd: "recipient_period",
-		DueWithdraw: "publish_before", DueRetire: "auto_destroy",
-	}[k]
-}
-
 // Due is something that the leader's scheduler must have carried out. Together with the revision of its object it can be carried out
 // once: what it refers to is gone when it is done.
 type Due struct {

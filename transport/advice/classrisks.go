@@ -15,20 +15,28 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// lifetimes are the controls of a class that bring a destruction closer the shorter they are.
-var lifetimes = []struct {
-	control string
-	of      func(*vaultpb.Class) *durationpb.Duration
-}{
-	{"data_lifetime", (*vaultpb.Class).GetDataLifetime},
-	{"auto_destroy", (*vaultpb.Class).GetAutoDestroy},
+// lifetimes names the periods of a class that bring a destruction closer the shorter they are.
+func lifetimes() (names []string) {
+	for c := range fsm.Controls() {
+		if c.IsPeriod() && c.HasAny(fsm.DestroysVersions) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// classPeriod reads a control that is a period. The API's field has the control's name.
+func classPeriod(c *vaultpb.Class, control string) time.Duration {
+	m := c.ProtoReflect()
+	field := m.Descriptor().Fields().ByTextName(control)
+	return m.Get(field).Message().Interface().(*durationpb.Duration).AsDuration()
 }
 
 // ShortLifetimes warns of lifetimes under a day, because someone who writes 84m may mean seven years.
 func ShortLifetimes(c *vaultpb.Class) (all []string) {
-	for _, l := range lifetimes {
-		if d := l.of(c).AsDuration(); d > 0 && d < 24*time.Hour {
-			all = append(all, quote.Line("warning: the "+l.control+" of class "+c.GetName()+" is only "+plain.Duration(d)+
+	for _, name := range lifetimes() {
+		if d := classPeriod(c, name); d > 0 && d < 24*time.Hour {
+			all = append(all, quote.Line("warning: the "+name+" of class "+c.GetName()+" is only "+plain.Duration(d)+
 				"; the unit m means minutes, so write months as days (90d) or years (7y)"))
 		}
 	}
@@ -37,10 +45,10 @@ func ShortLifetimes(c *vaultpb.Class) (all []string) {
 
 // ShortenedLifetimes names the lifetimes that a change of a class sets or shortens.
 func ShortenedLifetimes(was, is *vaultpb.Class) (controls []string) {
-	for _, l := range lifetimes {
-		before, after := l.of(was).AsDuration(), l.of(is).AsDuration()
+	for _, name := range lifetimes() {
+		before, after := classPeriod(was, name), classPeriod(is, name)
 		if after != 0 && (before == 0 || after < before) {
-			controls = append(controls, l.control)
+			controls = append(controls, name)
 		}
 	}
 	return controls

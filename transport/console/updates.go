@@ -84,17 +84,17 @@ func isUpdate(e *vaultpb.Event) bool {
 
 // fieldValue formats a value by its field's name, because a user's text may look like a time or an action.
 func fieldValue(f fsm.Field) string {
-	switch f.Name {
-	case "activate_at", "deactivate_at", "first_at", "before", "processing_ended_at":
-		if at, err := time.Parse(time.RFC3339, f.Value()); err == nil {
-			return date(timestamppb.New(at))
-		}
-	case "rotate_every", "originator_period", "recipient_period", "certificate_life", "min_destroy_wait", "protect_in_use",
-		"decrypt_without_quorum", "data_lifetime", "publish_before", "auto_destroy", "age":
+	if f.Name == "age" || fsm.ControlNamed(f.Name).IsPeriod() {
 		if period, err := time.ParseDuration(f.Value()); err == nil && period == 0 {
 			return "none"
 		} else if err == nil {
 			return plain.Duration(period)
+		}
+	}
+	switch f.Name {
+	case "activate_at", "deactivate_at", "first_at", "before", "processing_ended_at":
+		if at, err := time.Parse(time.RFC3339, f.Value()); err == nil {
+			return date(timestamppb.New(at))
 		}
 	case "action":
 		return "“" + plain.Action(f.Value()) + "”"

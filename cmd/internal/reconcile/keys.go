@@ -305,7 +305,7 @@ func (s *step) seeMove() string {
 
 func (s *step) errByHand(check *vaultpb.CheckClassReply) error {
 	for _, effect := range check.GetFollows() {
-		if slices.Contains([]string{"recipient_period", "data_lifetime", "auto_destroy"}, effect.GetControl()) {
+		if fsm.ControlNamed(effect.GetControl()).HasAny(fsm.EndsDecryption | fsm.DestroysVersions) {
 			return conflict(fmt.Sprintf("its new class would affect version %d at once (%s), so move it by hand%s",
 				effect.GetVersion(), effect.GetWhy(), s.seeMove()))
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -60,10 +61,8 @@ func ofKey(ctx context.Context, c *client.Client, name string, version uint32) a
 
 // WarnOfClass says what depends on the keys of a class, if one of the raised controls can stop a caller.
 func WarnOfClass(ctx context.Context, e *cli.Env, c *client.Client, class string, raised []string) {
-	harmless := []string{
-		"auto_destroy", "data_lifetime", "publish_before", "min_destroy_wait", "protect_in_use", "rotate_every", "rotate_uses",
-	}
-	if slices.ContainsFunc(raised, func(control string) bool { return !slices.Contains(harmless, control) }) {
+	stopsCallers := func(control string) bool { return fsm.ControlNamed(control).HasAny(fsm.StopsCallers) }
+	if slices.ContainsFunc(raised, stopsCallers) {
 		Warn(e, advice.AskDependants(ctx, c, &vaultpb.ListDependantsRequest{Classes: []string{class}}, advice.ManyPatience))
 	}
 }

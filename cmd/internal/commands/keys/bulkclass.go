@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -18,7 +19,7 @@ import (
 func (j job) misfit(ctx context.Context, c *client.Client, name string) (string, error) {
 	check, err := c.CheckClass(ctx, &vaultpb.CheckClassRequest{Key: name, Class: &vaultpb.Class{Name: j.Class}})
 	ends := slices.DeleteFunc(check.GetFollows(), func(effect *vaultpb.ClassEffect) bool {
-		return effect.GetControl() == "rotate_every" || effect.GetControl() == "rotate_uses" || effect.GetControl() == "publish_before"
+		return fsm.ControlNamed(effect.GetControl()).HasAny(fsm.RotatesKeys)
 	})
 	if all := append(check.GetBreaks(), ends...); len(all) > 0 {
 		return fmt.Sprintf("%s; see %s", all[0].GetWhy(),
