@@ -125,6 +125,9 @@ func (c Control) IsPeriod() bool { return c.period != nil }
 // Level is the feature level that introduced the control, as its field declares it.
 func (c Control) Level() uint32 { return max(fieldLevel(c.field()), oldestLevel) }
 
+// AddedLater reports whether the oldest feature level lacks the control, so that some releases do not know it.
+func (c Control) AddedLater() bool { return c.Level() > oldestLevel }
+
 // field is the field of Class that stores the control; zero for an unknown control.
 func (c Control) field() reflect.StructField {
 	want := strings.ReplaceAll(c.Name, "_", "")
