@@ -56,7 +56,7 @@ func periodOf(value string) (period, error) {
 func (v *visit) keyChart(name string) (*chart, error) {
 	may, err := v.may(string(fsm.ReadUses), "")
 	if !may && err == nil {
-		may, err = v.may(string(fsm.ReadKeyUses), name)
+		may, err = v.mayReadUsesOf(name)
 	}
 	if !may {
 		return nil, err
@@ -126,7 +126,7 @@ func (v *visit) demandUses(key string) (partial bool, _ error) {
 		return false, err
 	}
 	for _, path := range paths {
-		if may, err := v.may(string(fsm.ReadKeyUses), path); may || (err != nil && kind.Of(err) != kind.InvalidArgument) {
+		if may, err := v.mayReadUsesOf(path); may || err != nil {
 			return true, err
 		}
 	}
@@ -205,4 +205,13 @@ func (v *visit) findUses(view *usageView) error {
 		view.Missing = c.Missing
 	}
 	return nil
+}
+
+// mayReadUsesOf takes an invalid question for a no. Either the path is malformed, or an older node does not know the right.
+func (v *visit) mayReadUsesOf(path string) (bool, error) {
+	may, err := v.may(string(fsm.ReadKeyUses), path)
+	if kind.Of(err) == kind.InvalidArgument {
+		return false, nil
+	}
+	return may, err
 }
