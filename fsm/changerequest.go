@@ -130,7 +130,7 @@ func (x *execution) approved() error {
 		return next.open(x, all)
 	}
 	r := all[i]
-	if !x.stands(r, next) {
+	if !x.stands(r, next) || x.givesSignOffToNewCredential(r) {
 		r.end(x, RequestOutdated, "its object, or who must approve it, has changed")
 		return refuse(CodeConflict, "request %s was not executed: its object, or who must approve it, has changed since it was opened; "+
 			"repeat the command to open a new request", r.ID())

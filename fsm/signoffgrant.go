@@ -72,6 +72,45 @@ func (x *execution) demandForCredential(isNew bool, reaches func(Who) bool) erro
 	return nil
 }
 
+// signOffGivenBy returns the grants of sign-off that a command adds. A group's grant is returned in the name of each new member.
+func (a Access) signOffGivenBy(command Command) (given []Grant) {
+	switch c := command.(type) {
+	case ChangeGrants:
+		given = slices.DeleteFunc(slices.Clone(c.Add), func(g Grant) bool { return !g.givesSignOff() })
+	case ChangeGroup:
+		for _, g := range a.naming(func(g *Grant) bool { return g.Who == groupWho(c.Name) && g.givesSignOff() }) {
+			for _, m := range c.Add {
+				own := *g
+				own.Who = m.Who
+				given = append(given, own)
+			}
+		}
+	}
+	return given
+}
+
+// givesSignOffToNewCredential reports whether the command gives sign-off to someone whose credential or authority is newer than its
+// request. The approvers did not see that credential, and were not asked for it, because it could not yet sign off.
+func (x *execution) givesSignOffToNewCredential(r *ChangeRequest) bool {
+	access := x.state.Access()
+	given := access.signOffGivenBy(x.entry.Command)
+	if len(given) == 0 || x.state.FeatureLevel() < KeptLevel {
+		return false
+	}
+	issuedTo := map[Who]bool{}
+	for _, c := range x.state.certificates.Values() {
+		derived := c.Origin != "" || c.Role == RoleForeign || (c.Token != nil && c.Token.Parent != "") // a renewal, login or child token
+		if c.IssuedAt > r.Index && !derived {
+			issuedTo[WhoOf(ActorOf(x.state.cluster.ID, c.Role, c.Name))] = true
+		}
+	}
+	isNew := func(w Who) bool {
+		authority := x.state.Foreign().Authority(w.Authority())
+		return issuedTo[w] || (authority != nil && authority.Since > r.Index)
+	}
+	return slices.ContainsFunc(given, func(g Grant) bool { return access.heldBy(&g, isNew) })
+}
+
 // heldBy reports whether a grant names someone who matches, directly or through a group of the cluster.
 func (a Access) heldBy(g *Grant, matches func(Who) bool) bool {
 	if !g.Who.IsGroup() || g.Who.Authority() != "" {

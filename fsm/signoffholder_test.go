@@ -134,3 +134,43 @@ func TestAnApprovalFromBeforeLevelSixGivesNoCredentialOfAHolder(t *testing.T) {
 	s.raiseTo(6)
 	s.expect(fsm.CodeConflict, s.certificateFor("erin", "e2"))
 }
+
+func TestANewCredentialOutdatesARequestThatGivesSignOff(t *testing.T) {
+	certify := func(name string) func(jobSite) {
+		return func(s jobSite) { s.approved(s.certificateFor(name, "e2"), s.olga, s.omar) }
+	}
+	trust := func(s jobSite) { s.approved(fsm.TrustAuthority{Authority: company}, s.olga, s.omar) }
+	toJobs := granting(allow("@jobs", "sign-off", "k"))
+	joining := fsm.ChangeGroup{Name: "signers", Add: []fsm.Member{{Who: "erin"}}}
+	for name, c := range map[string]struct {
+		level     uint32
+		command   fsm.Command
+		meanwhile func(jobSite)
+		want      fsm.Code
+	}{
+		"the holder's":     {6, granting(allow("erin", "sign-off", "k")), certify("erin"), fsm.CodeConflict},
+		"a member's":       {6, toJobs, certify("erin"), fsm.CodeConflict},
+		"a new member's":   {6, joining, certify("erin"), fsm.CodeConflict},
+		"a member's CA":    {6, toJobs, trust, fsm.CodeConflict},
+		"an unrelated CA":  {6, joining, trust, fsm.CodeOK},
+		"someone else's":   {6, toJobs, certify("app"), fsm.CodeOK},
+		"a renewal":        {6, toJobs, func(s jobSite) { s.renewOwn("e1", "e2") }, fsm.CodeOK},
+		"an earlier level": {5, toJobs, certify("erin"), fsm.CodeOK},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newJobSite(t, c.level, allow("erin", "decrypt", "k"))
+			approvers := []caller{s.olga, s.omar, custodian("ada"), custodian("bo")}
+			s.must(fsm.ChangeGroup{Name: "signers", Add: []fsm.Member{{Who: "sso/robot"}}})
+			s.approved(granting(allow("@signers", "sign-off", "k")), approvers...)
+			id := s.asks(c.command)
+			for _, approver := range approvers {
+				s.by(approver, fsm.CodeOK, s.verdict(approver, id, true))
+			}
+			c.meanwhile(s)
+			s.expect(c.want, c.command)
+			if c.want != fsm.CodeOK {
+				s.approved(c.command, approvers...)
+			}
+		})
+	}
+}

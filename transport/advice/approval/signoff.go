@@ -25,7 +25,8 @@ func signOffMeaning(command fsm.Command) []Fact {
 	case fsm.ChangeGrants:
 		if slices.ContainsFunc(c.Add, func(g fsm.Grant) bool { return !g.Deny && g.Names(fsm.ActionSignOff.Deed()) }) {
 			return []Fact{warning("means", "a holder of sign-off can declare old versions finished without asking you again, "+
-				"also for future keys in the grant's scope; officers rely on that when they destroy versions")}
+				"with any credential that they already have, and also for future keys in the grant's scope; "+
+				"officers rely on that when they destroy versions")}
 		}
 	}
 	return nil
