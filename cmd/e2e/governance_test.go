@@ -129,7 +129,7 @@ func (p *troupe) onboarding() {
 	eventually(p, 30*time.Second, "the usage logs have the signature", func() error {
 		return p.who("").run(p, "deny", "till", "sign", "checkout", "--dry-run").has("would have refused 1 uses")
 	})
-	p.sees(b, "deny till sign checkout --dry-run", `^user/till +sign +checkout/api +127.0.0.1 +1 .* deny \w+`)
+	p.sees(b, "deny till sign checkout --dry-run", `^till +sign +checkout/api +127.0.0.1 +1 .* deny \w+`)
 	p.words["INDEX"] = p.admin.field(p, "index", "grant", "list")
 	p.sees(b, "grant history", `added +\w+ +till +NOT sign +checkout`)
 	p.until(b, "")

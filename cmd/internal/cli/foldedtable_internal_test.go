@@ -63,3 +63,17 @@ func TestAReportLosesNothingAtAnyWidth(t *testing.T) {
 		}
 	}
 }
+
+func TestANarrowTerminalKeepsTheLastCell(t *testing.T) {
+	layout := Layout{Brief: ColumnsOf("actor", "change"), KeepLast: true}
+	row := Object{{Name: "actor", Value: "administrator/ada"}, {Name: "change", Value: "kim granted key.sign on payments"}}
+	for width, want := range map[int]string{
+		0:  "administrator/ada  kim granted key.sign on payments\n",
+		43: "administrator/ada  kim granted key.sign on…\n",
+		28: "administrator/ada\n    kim granted key.sign on…\n",
+	} {
+		if got := (Look{width: width}).Table(layout).Add([]Object{row}); got != "ACTOR              CHANGE\n"+want {
+			t.Errorf("with %d columns:\n%s", width, got)
+		}
+	}
+}

@@ -24,7 +24,7 @@ type Listing struct {
 
 // NewListing gives a command the flag --csv. Brief and wide are names of members; CSV has the wide ones.
 func NewListing(e *Env, c *cobra.Command, brief, wide string) *Listing {
-	l := &Listing{env: e, of: Layout{ColumnsOf(strings.Fields(brief)...), ColumnsOf(strings.Fields(wide)...)}, kept: []any{}}
+	l := &Listing{env: e, of: Layout{Brief: ColumnsOf(strings.Fields(brief)...), Wide: ColumnsOf(strings.Fields(wide)...)}, kept: []any{}}
 	l.sheet = sheet.NewWriter(sheetColumns(l.of.Wide))
 	CSVFlag(e, c, &l.csv, "print CSV for a spreadsheet, with the columns of -o wide")
 	return l

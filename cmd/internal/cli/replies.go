@@ -12,16 +12,16 @@ import (
 
 var (
 	authorityTable = Layout{
-		ColumnsOf("version", "subject", "not_after", "permitted", "excluded", "usages", "imported"),
-		ColumnsOf("version", "subject", "not_after", "permitted", "excluded", "usages", "path_length", "sha256", "imported"),
+		Brief: ColumnsOf("version", "subject", "not_after", "permitted", "excluded", "usages", "imported"),
+		Wide:  ColumnsOf("version", "subject", "not_after", "permitted", "excluded", "usages", "path_length", "sha256", "imported"),
 	}
 	templateTable = Layout{
-		ColumnsOf("name", "names", "usages", "max_life"),
-		ColumnsOf("name", "names", "usages", "life", "max_life", "wildcards", "fixed", "policies", "key_type"),
+		Brief: ColumnsOf("name", "names", "usages", "max_life"),
+		Wide:  ColumnsOf("name", "names", "usages", "life", "max_life", "wildcards", "fixed", "policies", "key_type"),
 	}
 	IssuerTable = Layout{
-		[]Column{At("name"), At("issues"), {"ENDS", endOfIssuer}, At("url"), At("imported")},
-		ColumnsOf("name", "issues", "version", "not_after", "url", "imported", "stopped"),
+		Brief: []Column{At("name"), At("issues"), {"ENDS", endOfIssuer}, At("url"), At("imported")},
+		Wide:  ColumnsOf("name", "issues", "version", "not_after", "url", "imported", "stopped"),
 	}
 )
 
@@ -33,7 +33,7 @@ func endOfIssuer(o Object) any { // any: as in Column
 	return EndOf("not_after")(o)
 }
 
-var effectTable = Layout{ColumnsOf("key", "version", "control", "why"), ColumnsOf("key", "version", "control", "why")}
+var effectTable = Layout{Brief: ColumnsOf("key", "version", "control", "why"), Wide: ColumnsOf("key", "version", "control", "why")}
 
 // digestShown is how much of a state digest a table shows: enough to see that two differ.
 const digestShown = 12
@@ -41,8 +41,8 @@ const digestShown = 12
 var releaseColumn = Column{"RELEASE", func(o Object) any { return advice.Release(TextOf(o.Get("version"))) }} // any: as in Column
 
 var statusTable = Layout{
-	[]Column{As("node", "id"), As("address", "addr"), At("datacenter"), At("role"), At("standing"), At("applied"), protectionColumn},
-	append(ColumnsOf("id", "addr", "datacenter", "role", "voter", "standing", "sealed", "lease", "applied"),
+	Brief: []Column{As("node", "id"), As("address", "addr"), At("datacenter"), At("role"), At("standing"), At("applied"), protectionColumn},
+	Wide: append(ColumnsOf("id", "addr", "datacenter", "role", "voter", "standing", "sealed", "lease", "applied"),
 		Column{"DIGEST", func(o Object) any { digest := TextOf(o.Get("digest")); return digest[:min(len(digest), digestShown)] }},
 		As("at", "digest_index"), releaseColumn, At("seal"), protectionColumn, At("hsm"), At("hsm_library"), At("error")),
 }
@@ -119,21 +119,21 @@ func handedOut(object Object) string {
 }
 
 var versionTable = Layout{
-	[]Column{At("version"), {"STATE", stateOf}, As("since", "changed_at"), {"LAST USED", lastUsed}, As("exported", "exported_at"),
+	Brief: []Column{At("version"), {"STATE", stateOf}, As("since", "changed_at"), {"LAST USED", lastUsed}, As("exported", "exported_at"),
 		{"NEXT", NextDate}, {"ORIGIN", foreignOrigin}, At("reason"),
 		{"DATA", finishOf}},
-	append([]Column{At("version"), {"STATE", stateOf}}, append(ColumnsOf("origin", "reason", "created_at", "changed_at", "compromised_at", "destroy_at", "last_used_at", "exported_at"),
+	Wide: append([]Column{At("version"), {"STATE", stateOf}}, append(ColumnsOf("origin", "reason", "created_at", "changed_at", "compromised_at", "destroy_at", "last_used_at", "exported_at"),
 		Column{"PLANNED", planned}, Column{"DATA", finishOf})...),
 }
 
 var copyTable = Layout{
-	[]Column{At("version"), As("exported", "exported_at"), At("cloud"), {"COPY AT", placeOfCopy}},
-	ColumnsOf("version", "exported_at", "cloud", "destination", "recipient_sha256"),
+	Brief: []Column{At("version"), As("exported", "exported_at"), At("cloud"), {"COPY AT", placeOfCopy}},
+	Wide:  ColumnsOf("version", "exported_at", "cloud", "destination", "recipient_sha256"),
 }
 
 var (
 	skippedColumns = []Column{As("its class skips", "control"), At("why")}
-	skippedTable   = Layout{skippedColumns, skippedColumns}
+	skippedTable   = Layout{Brief: skippedColumns, Wide: skippedColumns}
 )
 
 // placeOfCopy is the cloud's identifier, or else the recipient's key. It returns any as every Column does.
@@ -229,7 +229,7 @@ func tables(answer any) map[string]Layout {
 	case interface{ Columns() map[string][]string }:
 		all := map[string]Layout{}
 		for member, names := range answer.Columns() {
-			all[member] = Layout{ColumnsOf(names...), ColumnsOf(names...)}
+			all[member] = Layout{Brief: ColumnsOf(names...), Wide: ColumnsOf(names...)}
 		}
 		return all
 	case *vaultpb.KeyReply:

@@ -140,7 +140,11 @@ func ColumnsOf(names ...string) []Column {
 }
 
 // Layout is the columns of a table: those that fit a terminal, where only the last may be of any length, and those of -o wide.
-type Layout struct{ Brief, Wide []Column }
+type Layout struct {
+	Brief, Wide []Column
+	// KeepLast moves a row's last cell to a line of its own, if the terminal would cut nearly all of it.
+	KeepLast bool
+}
 
 func (l Look) columns(of Layout) []Column {
 	if l.Wide {
@@ -155,9 +159,15 @@ type Table struct {
 	columns []Column
 	Widths  []int
 	headed  bool
+
+	keepLast bool
 }
 
-func (l Look) Table(of Layout) *Table { return l.TableOf(l.columns(of)) }
+func (l Look) Table(of Layout) *Table {
+	t := l.TableOf(l.columns(of))
+	t.keepLast = of.KeepLast
+	return t
+}
 
 func (l Look) TableOf(columns []Column) *Table {
 	return &Table{Look: l, columns: columns, Widths: make([]int, len(columns))}
@@ -182,9 +192,30 @@ func (t *Table) Add(rows []Object) string {
 	}
 	var b strings.Builder
 	for _, line := range lines {
-		b.WriteString(t.padded(line))
+		b.WriteString(t.row(line))
 	}
 	return b.String()
+}
+
+// minLastWidth is enough for an identity and a verb, as in "administrator/ada valid".
+const minLastWidth = 24
+
+// row renders one line, or two where Layout.KeepLast applies.
+func (t *Table) row(line []string) string {
+	if !t.keepLast || t.width == 0 {
+		return t.padded(line)
+	}
+	last := len(line) - 1
+	room := t.width
+	for _, width := range t.Widths[:last] {
+		room -= width + len(columnGap)
+	}
+	if room >= min(minLastWidth, utf8.RuneCountInString(line[last])) {
+		return t.padded(line)
+	}
+	below := t.TableOf(t.columns[last:])
+	below.Widths[0] = len(foldIndent) + t.Widths[last]
+	return t.padded(line[:last]) + below.padded([]string{foldIndent + line[last]})
 }
 
 // Blank, as the value of a table's last column, leaves the cell out. The heading is left out too if the first page has no other value.
@@ -310,10 +341,14 @@ type latestTold time.Time
 // Phrase is words and values that read as one.
 type Phrase []any
 
-// Who is the name of an administrator, and the role and name of everybody else: a user may be called like an administrator.
+// Who writes an identity as grants do: a user by name, and anyone else with their role or authority.
 func Who(name string) func(Object) any {
 	return func(o Object) any {
-		return strings.TrimPrefix(ownIdentity.ReplaceAllString(TextOf(o.Get(name)), ""), string(fsm.RoleAdministrator)+"/")
+		identity := TextOf(o.Get(name))
+		if local := ownIdentity.ReplaceAllString(identity, ""); local != identity {
+			return string(fsm.ShortName(local))
+		}
+		return identity
 	}
 }
 

@@ -40,6 +40,8 @@ var eventTable = cli.Layout{
 		withVersion(cli.Column{Title: "CHANGE", Value: outcome}),
 	},
 	Wide: append(cli.ColumnsOf("index", "time", "actor", "action", "subject", "version"), cli.Column{Title: "FROM→TO", Value: fromTo}, cli.At("reason"), cli.At("detail")),
+
+	KeepLast: true,
 }
 
 // withVersion begins a log's last column with the version that a row is about, as in "v2 active". A column of its own would leave
@@ -83,7 +85,14 @@ func outcome(o cli.Object) any {
 }
 
 // HistoryTable is of one key.
-var HistoryTable = cli.Layout{Brief: []cli.Column{cli.At("time"), {Title: "ACTOR", Value: cli.Who("actor")}, cli.At("action"), {Title: "VERSION", Value: oneVersion}, {Title: "CHANGE", Value: outcome}}, Wide: eventTable.Wide}
+var HistoryTable = cli.Layout{
+	Brief: []cli.Column{
+		cli.At("time"), {Title: "ACTOR", Value: cli.Who("actor")}, cli.At("action"),
+		{Title: "VERSION", Value: oneVersion}, {Title: "CHANGE", Value: outcome},
+	},
+	Wide:     eventTable.Wide,
+	KeepLast: true,
+}
 
 // oneVersion that an event is about; nil if it is about the whole key.
 func oneVersion(o cli.Object) any {
@@ -374,9 +383,9 @@ func watch(e *cli.Env, cmd *cobra.Command, c *client.Client, q *vaultpb.WatchReq
 	if limit < 0 {
 		return cli.BadArgument("--limit must be positive", "")
 	}
-	t := e.Look().Table(cli.Layout{Brief: eventTable.Brief, Wide: append(cli.ColumnsOf("leaf"), eventTable.Wide...)})
+	t := e.Look().Table(cli.Layout{Brief: eventTable.Brief, Wide: append(cli.ColumnsOf("leaf"), eventTable.Wide...), KeepLast: true})
 	if !t.Wide { // events come one by one, and the columns are to stay where they are
-		copy(t.Widths, []int{len("59s ago"), 8, len("key.deactivate"), 27})
+		copy(t.Widths, []int{len("59s ago"), len("administrator/admin"), len("key.deactivate"), 27})
 	}
 	var n int
 	var last *vaultpb.WatchReply

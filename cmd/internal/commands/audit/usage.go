@@ -48,6 +48,8 @@ var useTable = cli.Layout{
 		withVersion(cli.Column{Title: "OUTCOME", Value: useOutcome}),
 	},
 	Wide: cli.ColumnsOf("node", "sequence", "time", "key", "version", "action", "principal", "outcome", "reason", "request_id", "count"),
+
+	KeepLast: true,
 }
 
 // useOutcome says how many uses a record stands for, if it is that of a batch or a summary. A column's value has no type.
