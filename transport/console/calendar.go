@@ -58,11 +58,13 @@ func calendarEntryOf(e *vaultpb.CalendarEntry) calendarEntry {
 // badge is a few words and their colour.
 type badge struct{ Tone, Text string }
 
-// Badge has a colour only if a person must act.
+// Badge has a colour only if a person must act soon.
 func (e calendarEntry) Badge() badge {
 	switch {
 	case e.GetSeverity() == critical:
 		return badge{"bad", "urgent"}
+	case e.GetDetail() == "replaced" && e.GetRenewsItself() && e.GetSeverity() != "warning":
+		return badge{"plain", "replaced"}
 	case e.GetRenewsItself() && e.GetSeverity() != "warning":
 		return badge{"plain", "automatic"}
 	case e.GetDetail() == "never used": // the API has no other mark for a version that protects nothing
@@ -71,8 +73,19 @@ func (e calendarEntry) Badge() badge {
 		return badge{"bad", "ended"}
 	case e.GetSeverity() == "warning":
 		return badge{"bad", "act now"}
+	case e.GetAlert() == "" && !e.soon():
+		return badge{"plain", "later"}
 	}
 	return badge{"warn", "to do"}
+}
+
+// renewWithin is shorter than a token's usual 30 days, so that a new credential has no colour.
+const renewWithin = 14 * day
+
+// soon gives a key's dates the same notice as the key's page does.
+func (e calendarEntry) soon() bool {
+	left := time.Until(e.GetEndsAt().AsTime())
+	return left <= renewWithin || (e.GetKey() != "" && left <= dueWithin)
 }
 
 // calendarPage does not reload itself, because each load walks all keys and asks every node.

@@ -59,7 +59,7 @@ func TestTheCalendarColoursOnlyWhatNeedsAPerson(t *testing.T) {
 	c := endingKeys(t)
 	v := loggedIn(t, c, c.AdminCertificate)
 	coloured := func() int { return strings.Count(v.body, "badge warn") + strings.Count(v.body, "badge bad") }
-	work := strings.Count(v.get("calendar?work=on").says("stopping", "!rotating").body, "<li>")
+	work := strings.Count(v.get("calendar?work=on&days=14").says("stopping", "!rotating").body, "<li>")
 	if coloured() != work {
 		t.Errorf("%d of the %d dates that need work are coloured", coloured(), work)
 	}
