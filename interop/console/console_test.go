@@ -245,7 +245,7 @@ func log(t *testing.T, c *rig.Cluster) {
 	await(b, "Event 0 ", "The log continues the")
 	b.Fill("About", "demo")
 	b.Click("Find")
-	await(b, "user/demo valid until", "Your browser has checked")
+	await(b, "demo valid until", "Your browser has checked")
 	look(b, "log-about")
 	b.Click("the whole log")
 	b.Await("Your browser has checked these 50 events")

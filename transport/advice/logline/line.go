@@ -3,9 +3,12 @@ package logline
 import (
 	"cmp"
 	"regexp"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 )
 
 // Line describes one event.
@@ -36,11 +39,54 @@ func Describe(e fsm.Event, nameAction func(string) string) Line {
 		l.who(e.Subject)
 	}
 	l.describe()
+	l.noteGroups()
 	return l
 }
 
 // Note is for a page that shows the event's states and reason itself. It is empty if those say enough.
-func (l Line) Note() string { return cmp.Or(l.summary, l.addition) }
+func (l Line) Note() string {
+	note := cmp.Or(l.summary, l.addition)
+	if note == "" && l.event.To == "" && l.event.Action != "barrier.done" {
+		return Shortened(l.details())
+	}
+	return note
+}
+
+// Full is for a list that shows neither the event's states nor its details. It shortens no id.
+func (l Line) Full() string {
+	state := cmp.Or(l.event.To, labelled("no longer ", l.event.From))
+	return cmp.Or(l.summary, join(", ", state, l.details()))
+}
+
+// details words the stored fields, as in "deactivate at 2027-01-06 16:47 UTC". Values keep their quotes.
+func (l Line) details() (text string) {
+	for _, f := range l.fields {
+		value, named := strings.CutPrefix(l.withPlainPeriod(f), f.Name+"=")
+		if !named {
+			text = join(" ", text, value)
+			continue
+		}
+		if at, err := time.Parse(time.RFC3339, value); err == nil {
+			value = plain.Date(at)
+		}
+		text = join(", ", text, strings.ReplaceAll(f.Name, "_", " ")+" "+cmp.Or(value, "(none)"))
+	}
+	return text
+}
+
+// periodFields hold a duration, as do a class's controls. Elsewhere, text that looks like one may be a name.
+var periodFields = []string{"rotate_every", "restart_within", "max_life", "per"}
+
+// withPlainPeriod returns a field's text, with "30 days" for a final 720h0m0s.
+func (l Line) withPlainPeriod(f fsm.Field) string {
+	start := strings.LastIndexAny(f.Text, "=/") + 1
+	period, err := time.ParseDuration(f.Text[start:])
+	isControl := strings.HasPrefix(l.event.Subject, "class/") && f.Name != "decrypt_without_quorum_for"
+	if err != nil || period == 0 || (!isControl && !slices.Contains(periodFields, f.Name)) {
+		return f.Text
+	}
+	return f.Text[:start] + plain.Duration(period)
+}
 
 // Change is for a table that shows only the actor, the action and the subject. The reason follows the change, because terminals cut lines.
 func (l Line) Change() string {

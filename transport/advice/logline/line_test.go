@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/internal/testgate"
 	"github.com/conclave-vault/conclave/transport/advice/logline"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 func TestShortenedIDsKeepTheirRandomDigits(t *testing.T) {
@@ -48,7 +49,11 @@ var samples = []fsm.Event{
 // shape is equal for events that are worded alike.
 func shape(e fsm.Event) string {
 	kind, _, _ := strings.Cut(e.Subject, "/")
-	words := len(strings.Fields(logline.Describe(e, logline.ExactAction).Note()))
+	line := logline.Describe(e, logline.ExactAction)
+	words := 0 // a note that only rewords the details has one shape
+	if strings.Contains(line.Change(), line.Note()) {
+		words = len(strings.Fields(line.Note()))
+	}
 	return fmt.Sprint(e.Action, kind, e.From == "", e.To == "", e.Fields().Has("deny"), words)
 }
 
@@ -65,6 +70,9 @@ func TestEveryActionIsDescribed(t *testing.T) {
 			if !strings.Contains(line.Change(), name) || !strings.Contains(line.Note(), name) || !line.IsAbout(name) {
 				t.Errorf("%s (%s) hides %s: %q", e.Action, e.Detail, name, line.Change())
 			}
+		}
+		if e.Detail != "" && line.Change() == logline.Shortened(e.Detail) && line.Note() == "" {
+			t.Errorf("%s (%s) has details in the terminal, and none in the console", e.Action, e.Detail)
 		}
 		if key := shape(e); lines[key] == "" {
 			note := logline.Describe(e, plain.Action).Note()
@@ -112,12 +120,31 @@ func TestWhomAnEventIsAbout(t *testing.T) {
 		{"key.update", "key/eve", `labels users=ada changed="label users" was="ada,bob" now="ada"`, "bob", "eve"},
 		{"key.update", "key/k", `owner=spiffe://c/user/bob changed="description" now="a users=eve"`, "bob", "eve"},
 		{"key.lockdown", "cluster", "--owner sso/a b keys=1", "sso/a b", "sso/a"},
+		{"class.update", "class/c", "approvals=use:1,destroy:2:board+officers:passkeys=1", "@officers", "@destroy"},
+		{"token.login", "token/1", "name=sso/kim groups=pay,web", "@sso/web", "@web"},
+		{"authority.trust", "authority/ext", "groups=jobs", "@ext/jobs", "@jobs"},
+		{"passkey.add", "passkey/1", "who=olga groups=finance", "@finance", "finance"},
 		{"factor.add-key", "identity/bob", `name="blue"`, "bob", "blue"},
 	} {
 		line := logline.Describe(fsm.Event{Action: fsm.Action(c.action), Subject: c.subject, Detail: c.detail}, logline.ExactAction)
 		if !line.IsAbout(c.about) || line.IsAbout(c.notAbout) {
 			t.Errorf("%s (%s) should be about %s, and not about %s", c.action, c.detail, c.about, c.notAbout)
 		}
+	}
+}
+
+func TestASearchFindsTheApprovalRulesOfAGroup(t *testing.T) {
+	list := func(*vaultpb.ListEventsRequest) (*vaultpb.EventList, error) {
+		return &vaultpb.EventList{Items: []*vaultpb.Event{
+			{Action: "approval.require", To: "grant:2:officers"},
+			{Action: "approval.require", From: "grant:2:officers", To: "grant:2:board"},
+			{Action: "approval.require", From: "grant:2:board", To: "grant:2"},
+		}}, nil
+	}
+	page, err := logline.Search("@officers", &vaultpb.ListEventsRequest{PageSize: 10}, list)
+	must(t, err)
+	if len(page.GetItems()) != 2 {
+		t.Errorf("found %v, want the first two events", page.GetItems())
 	}
 }
 

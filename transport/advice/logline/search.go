@@ -22,6 +22,35 @@ func (l Line) IsAbout(name string) bool {
 	})
 }
 
+// noteGroups notes the groups that an event names without their @.
+func (l *Line) noteGroups() {
+	switch e := l.event; e.Action {
+	case "approval.require":
+		l.noteApprovers(e.From, e.To)
+	case "passkey.add":
+		l.each("@", "groups")
+	case "authority.trust":
+		l.each("@"+l.name+"/", "groups")
+	case "token.login":
+		provider, _, _ := strings.Cut(l.fields.Get("name"), "/")
+		l.each("@"+provider+"/", "groups")
+	default:
+		l.noteApprovers(l.fields.Find("approvals").Items...)
+	}
+}
+
+// noteApprovers reads rules of the form OPERATION:QUORUM[:GROUP+GROUP][:passkeys=N].
+func (l *Line) noteApprovers(rules ...string) {
+	for _, rule := range rules {
+		rule, _, _ = strings.Cut(rule, ":passkeys=")
+		if parts := strings.SplitN(rule, ":", 3); len(parts) == 3 {
+			for group := range strings.SplitSeq(parts[2], "+") {
+				l.who("@" + group)
+			}
+		}
+	}
+}
+
 // Search returns one page of a query, with only the events about an identity, or with all if the name is empty. Like a node's page,
 // it may be empty without being the last. The query must have a page size.
 func Search(
@@ -38,7 +67,9 @@ func Search(
 			return nil, err
 		}
 		found := slices.DeleteFunc(slices.Clone(page.GetItems()), func(e *vaultpb.Event) bool {
-			event := fsm.Event{Action: fsm.Action(e.GetAction()), Subject: e.GetSubject(), Detail: e.GetDetail()}
+			event := fsm.Event{
+				Action: fsm.Action(e.GetAction()), Subject: e.GetSubject(), From: e.GetFrom(), To: e.GetTo(), Detail: e.GetDetail(),
+			}
 			return !Describe(event, ExactAction).IsAbout(about)
 		})
 		if len(found) <= int(q.GetPageSize()) {

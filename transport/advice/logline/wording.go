@@ -16,7 +16,7 @@ func (l *Line) describe() {
 	switch e.Action {
 	case "certificate.issue", "certificate.bind", "certificate.revoke", "token.create", "token.exchange", "token.login", "token.revoke":
 		if l.fields.Has("name") {
-			holder := l.who(join("/", field("role"), field("name")))
+			holder := l.who(string(fsm.ShortName(join("/", field("role"), field("name")))))
 			l.summary = join(" ", holder, e.To, l.until("not_after"), labelled("with the groups ", field("groups")))
 		}
 	case "token.renew":
@@ -62,8 +62,10 @@ func (l *Line) describe() {
 	case "log.floor":
 		l.summary = "the nodes keep the events from " + e.To
 
-	case "key.create", "key.import", "key.import-public", "key.update", fsm.ActionCreateObject, fsm.ActionRekeyObject, fsm.ActionImportObject:
+	case "key.create", "key.import", "key.import-public", fsm.ActionCreateObject, fsm.ActionRekeyObject, fsm.ActionImportObject:
 		l.addition = l.keyAccess()
+	case "key.update": // its details name the users, and also what else has changed
+		l.keyAccess()
 	case "key.lockdown":
 		l.summary = "suspended " + l.selector()
 	case "key.lift-lockdown":

@@ -46,7 +46,7 @@ func To(w io.Writer) recovery.Progress {
 		case recovery.LostChanges:
 			lostChanges(w, e)
 		case recovery.AddedAccess:
-			listChanges(w, e, "the restored cluster has these changes, which may add access. Undo any that an intruder made")
+			listChanges(w, e, change, "the restored cluster has these changes, which may add access. Undo any that an intruder made")
 		case recovery.AlertsLost:
 			say(w, "warning: any alerts of misuse after %s, such as a touched decoy, are lost. Look for them in your monitoring system",
 				plain.Stamp(e.After))

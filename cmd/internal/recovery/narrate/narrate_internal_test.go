@@ -39,3 +39,22 @@ func TestALostCertificatePointsToThePreviousPair(t *testing.T) {
 		}
 	}
 }
+
+func TestChangesAreWordedAsInTheLog(t *testing.T) {
+	issued := fsm.Event{
+		Action: "certificate.issue", Actor: fsm.ActorOf("c", fsm.RoleAdministrator, "job"), To: "valid",
+		Detail: "role=user name=job not_after=2027-04-03T16:44:56.000Z key=sha256:81",
+	}
+	trusted := fsm.Event{Action: "authority.trust", To: "dns:{name}", Detail: "groups=jobs"}
+	var kept, lost strings.Builder
+	To(&kept)(recovery.AddedAccess{issued, trusted})
+	for _, want := range []string{"by administrator/job): job valid until 2027-04-03 16:44 UTC\n", "dns:{name}, groups jobs\n"} {
+		if !strings.Contains(kept.String(), want) {
+			t.Errorf("want %q in:\n%s", want, &kept)
+		}
+	}
+	To(&lost)(recovery.LostChanges{issued})
+	if !strings.Contains(lost.String(), issued.Detail) {
+		t.Errorf("a lost change lacks its details:\n%s", &lost)
+	}
+}
