@@ -197,7 +197,7 @@ func (g *guided) rebuilds(first *member, names ...string) {
 		person.ends(0, "Unsealed: m1, m2, m3. Your part is done")
 	}
 	g.operator.ends(0, "The cluster is running again", "absent at the end: carol. Their", "conclave key release",
-		"PIN and log key", "second administrator", "conclave doctor --production")
+		"PIN and log key", "second administrator", "--returning", "proxy", "--test-chat", "conclave doctor --production")
 	for line := range strings.Lines(g.operator.screen) {
 		if m := exportLine.FindStringSubmatch(strings.TrimSpace(line)); m != nil {
 			c.admin = c.admin.with(m[1], m[2])

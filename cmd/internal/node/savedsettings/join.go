@@ -19,7 +19,7 @@ type Join struct {
 	// Flags are those of conclave join that a production node needs. Placeholders have angle brackets, so that a shell
 	// rejects the command until they are filled in. A bare word would be accepted as a relative path.
 	Flags suggest.Part
-	// Notes are lines that show another node's values for the placeholders.
+	// Notes are lines that show another node's values for the placeholders, and for what its webhooks need besides.
 	Notes []string
 }
 
@@ -76,16 +76,31 @@ func joinLike(model backup.Settings, whose string, sameName bool) Join {
 			join.Notes = append(join.Notes, fmt.Sprintf("  %-15s  %s", flag.name, quote.Line(value)))
 		}
 	}
+	if routes := matching(model, webhookRoute); len(routes) > 0 {
+		join.Notes = append(join.Notes, "No flag sets these. If alerts need them, add them to the settings file before you start the node:")
+		for _, value := range routes {
+			join.Notes = append(join.Notes, "  "+quote.Line(value))
+		}
+	}
 	return join
 }
 
-func (f joinFlag) valuesIn(model backup.Settings) (values []string) {
-	pattern := regexp.MustCompile(f.settings)
+// webhookRoute matches the settings that a webhook may need, besides its URL, to reach its receiver.
+const webhookRoute = `^webhooks\[.*\]\.(proxy|proxy_file|ca|cert|key|token_file)$`
+
+// matching returns the settings whose names match a regular expression, with their saved values.
+func matching(model backup.Settings, names string) (values []string) {
+	pattern := regexp.MustCompile(names)
 	for _, name := range slices.Sorted(maps.Keys(model)) {
 		if pattern.MatchString(name) {
 			values = append(values, name+": "+model[name])
 		}
 	}
+	return values
+}
+
+func (f joinFlag) valuesIn(model backup.Settings) []string {
+	values := matching(model, f.settings)
 	if len(values) == 0 {
 		return []string{"not set; omit the flag if you do not need it"}
 	}

@@ -63,3 +63,17 @@ func TestJoinHasEveryProductionFlagAndNoDestination(t *testing.T) {
 		}
 	}
 }
+
+func TestJoinShowsAProxyButNoSecret(t *testing.T) {
+	lost := parse(t, plain)
+	lost.Webhooks = []config.Webhook{{Name: "chat", Proxy: "http://proxy:3128"}, {Name: "siem", ProxyFile: "/hunter2"}}
+	record := &savedsettings.Record{Nodes: map[fsm.NodeID]backup.Settings{"n2": savedsettings.Of(lost)}}
+	for _, join := range []savedsettings.Join{savedsettings.JoinFor("n2", record, parse(t, plain)), savedsettings.JoinFor("n2", nil, lost)} {
+		notes := strings.Join(join.Notes, "\n")
+		for text, want := range map[string]bool{`[chat].proxy: "http://proxy:3128"`: true, "[siem].proxy_file: set": true, "hunter2": false} {
+			if strings.Contains(notes, text) != want {
+				t.Errorf("looking for %s in:\n%s", text, notes)
+			}
+		}
+	}
+}

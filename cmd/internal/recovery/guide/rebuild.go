@@ -210,8 +210,11 @@ func (g *Guide) conclude(report nodesocket.EpochReport) {
 		g.say(fmt.Sprintf("  - Move %s off this machine: it has the private key of %s", g.admin.dir, g.admin.name))
 	}
 	g.say("  - Save each new node's PIN and log key, and make sure that there is a second administrator: conclave help production")
+	g.say("    A former administrator needs --returning, and your approval rules still apply.")
 	if len(addresses) < 3 {
 		g.say("  - Add nodes, because fewer than three cannot survive a failure: conclave help machine-replaced")
 	}
+	g.say("  - Give each new node's webhooks their proxy, if they need one, and check that a test message arrives: " +
+		"conclave doctor --config FILE --test-chat")
 	g.say("  - Check what else is missing: conclave doctor --production")
 }
