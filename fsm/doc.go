@@ -12,7 +12,8 @@
 // The package is not split, because only Apply may change the state and a split would export the mutators. Readers use the
 // methods of State and its views (State.Classes, State.Access, State.Issuers and others). The files, by domain:
 //
-//	the machine            machine, execution, rehearse, entry, result, errors, requests, actions, rights, level, levellist, levelneeds, limits
+//	the machine            machine, execution, rehearse, entry, result, errors, requests, actions, rights, limits
+//	feature levels         level, levellist, levelneeds
 //	time and ids           clock, time, uuid
 //	the state              state, entities, table, sorted, keyindex, counts, codec, canonical, digest, snapshot, restoration, delta,
 //	                       keytable, storedkey, shortlist, requesttable, usetable

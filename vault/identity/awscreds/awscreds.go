@@ -45,7 +45,8 @@ func (a *Store) Create(
 		return fsm.Certificate{}, 0, fmt.Errorf("%w: aws_secret must have 43 to 64 characters of base64, and secret_sha256 must be its hash",
 			control.ErrInvalid)
 	}
-	if err := a.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(fsm.AWSCredentialLevel, "an AWS credential") }); err != nil {
+	supported := func(s *fsm.State) fsm.Result { return s.Requires(fsm.AWSCredentialLevel, "an AWS credential") }
+	if err := a.plane.AtLevel(ctx, supported); err != nil {
 		return fsm.Certificate{}, 0, err
 	}
 	sealed, err := a.secrets.Seal(ctx, hashed(g.Key), []byte(secret))
