@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/lookup"
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -15,8 +16,13 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// recipientPeriod is the control that ends decryption.
-const recipientPeriod = "recipient_period"
+func endsDecryption(control string) bool { return fsm.ControlNamed(control).HasAny(fsm.EndsDecryption) }
+
+// destroysByItself is false for a control that only lets an officer destroy versions sooner.
+func destroysByItself(control string) bool {
+	row := fsm.ControlNamed(control)
+	return row.HasAny(fsm.DeactivatesVersions) && row.HasAny(fsm.DestroysVersions)
+}
 
 // WarnIfRefused replaces a warning whose read was refused, because silence would mean that there is nothing to warn of.
 // The change itself reports any other error.
@@ -33,10 +39,10 @@ func WarnOfClassEffects(ctx context.Context, e *cli.Env, c *client.Client, check
 	ended := map[string][]uint32{}
 	var doomed []string
 	for _, effect := range check.GetFollows() {
-		if effect.GetControl() == "auto_destroy" {
+		if destroysByItself(effect.GetControl()) {
 			doomed = append(doomed, fmt.Sprintf("%s version %d", effect.GetKey(), effect.GetVersion()))
 		}
-		if effect.GetControl() == recipientPeriod {
+		if endsDecryption(effect.GetControl()) {
 			ended[effect.GetKey()] = append(ended[effect.GetKey()], effect.GetVersion())
 		}
 	}
@@ -50,7 +56,7 @@ func WarnOfClassEffects(ctx context.Context, e *cli.Env, c *client.Client, check
 		}
 	}
 	warnOfUnreadable(e, "at once", all)
-	if check.GetMore() && slices.Contains(check.GetRaised(), recipientPeriod) {
+	if check.GetMore() && slices.ContainsFunc(check.GetRaised(), endsDecryption) {
 		e.Say("warning: the list of effects is cut short, so decryption may end at once for versions that it does not name")
 	}
 }
@@ -106,7 +112,7 @@ func SayReopening(e *cli.Env, k *vaultpb.Key) {
 
 // SayReopeningInClass is SayReopening after an update that lowered some controls of a class.
 func SayReopeningInClass(ctx context.Context, e *cli.Env, c *client.Client, class string, lowered []string) {
-	if !slices.Contains(lowered, recipientPeriod) {
+	if !slices.ContainsFunc(lowered, endsDecryption) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, advice.ManyPatience)
