@@ -3,6 +3,7 @@
 //
 // It neither records uses nor enforces a protection. vault/guard writes each use to its node's log (vault/audit/usage),
 // and fsm decides whether a version may be destroyed. This package never calls the HSM to use a vault key.
+// Evidence.Log hands the same log to the request pipeline, which also writes to it.
 //
 // # Sources
 //
@@ -26,8 +27,8 @@
 //
 //   - Missing evidence is part of the answer, as a UseGap or an Unanswered. Its causes include an unreachable or removed
 //     node, a full or truncated log, a crash and a restore.
-//   - A gap is an obstacle to retiring a version, unless it is brief, or it has ended and the ledger shows that the
-//     version was idle (mayHideUses).
+//   - A gap is an obstacle to retiring a version, with three exceptions: a crash caused it, it ended before the period
+//     in which the version must be idle, or it has ended and the ledger shows that the version was idle (mayHideUses).
 //   - A use is counted once, although several nodes hold copies of a former node's summary. Another node's copy counts
 //     only if that node is in the roster.
 //   - Each question but Callers authorises its caller. A grant on a path shows only that path's records (usesreader.go),

@@ -40,7 +40,7 @@ func fetchBundle(ctx context.Context, e *cli.Env, c *client.Client, name, file s
 	if status == nil || chainErr != nil || since.Bundles.Everywhere(status) {
 		return nil, err
 	}
-	return nil, kind.New(kind.NotFound, since.Bundles.Lacking("publishing "+file)+"; ask an upgraded node",
+	return nil, kind.New(kind.NotFound, "a node of "+since.Bundles.Older()+" does not publish "+file+"; ask an upgraded node",
 		map[string]string{kind.MetaTry: "conclave status"})
 }
 
