@@ -20,20 +20,23 @@ import (
 	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/internal/seed"
+	"github.com/conclave-vault/conclave/internal/testgate"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 var (
-	decadeDays = flag.Int("decade.days", 0, "how many days TestADecade lets pass; 0 skips it")
+	decadeDays = flag.Int("decade.days", 0, "how many days TestADecade lets pass, at least 1100; 0 skips it")
 	decadeKeys = flag.Int("decade.keys", 1000, "how many keys TestADecade has; at least 100")
 )
 
 const (
 	oneDay  = 24 * time.Hour
+	quarter = 90 * oneDay
 	oneYear = 365 * oneDay
 	// A node renews its certificate 20 days before the end, so a step must be shorter than that.
 	shortestStep, longestStep = 10 * oneDay, 16 * oneDay
+	shortestRun               = 1100 // days; in fewer, some versions cannot reach their destruction, and the run fails
 )
 
 // decade is a production cluster whose clocks advance in steps. After each step, timers run, the officer reads the
@@ -51,6 +54,7 @@ type decade struct {
 	jobs     []decadeJob
 	lives    []*decadeKey
 	wallets  []string
+	copies   map[string]*forgottenCopy // by key
 
 	restartedAt time.Time // the latest restore or confirmation of the clocks
 	restoredAt  time.Time
@@ -73,6 +77,7 @@ func TestADecade(t *testing.T) {
 	if *decadeDays == 0 {
 		t.Skip("run it with: ./scripts/test.sh decade")
 	}
+	testgate.NeedProgram(t, "openssl", "ssh-keygen", "certtool", "faketime")
 	d := newDecade(t)
 	defer d.tally.report()
 	end := time.Duration(*decadeDays) * oneDay
@@ -107,7 +112,7 @@ func newDecade(t *testing.T) *decade {
 
 	d := &decade{
 		productionSite: newProductionSite(t), clock: clock, random: seed.Rand(t), tally: newDecadeTally(t, clock),
-		users: map[string]caller{}, timers: map[string]renewalTimer{},
+		users: map[string]caller{}, timers: map[string]renewalTimer{}, copies: map[string]*forgottenCopy{},
 	}
 	d.admin.said = nil
 	d.setUp(d.addApplications)
@@ -119,15 +124,18 @@ func newDecade(t *testing.T) *decade {
 		}()
 	}
 	d.secret(t, "passphrase", carolsPhrase)
-	d.administrator("admin", d.admin, "admin")
-	d.administrator("ben", d.ben, "ben")
-	d.types(settingUp, "grant ledger sign-off ledger")
+	d.addPerson("admin", d.admin, "admin")
+	d.addPerson("ben", d.ben, "ben")
+	for name, officer := range d.officers {
+		d.addPerson(name, officer, name)
+	}
+	d.types(grantingSignOff, "grant ledger sign-off ledger")
 	d.work()
 	return d
 }
 
-// administrator starts the cron job of a person whose files are in a directory of their own name.
-func (d *decade) administrator(post string, who caller, name string) {
+// addPerson starts the cron job of a person whose files are in a directory of their own name.
+func (d *decade) addPerson(post string, who caller, name string) {
 	d.users[post] = d.withFiles(name, name)
 	d.timers[post] = renewalTimer{who, d.cronJob}
 }

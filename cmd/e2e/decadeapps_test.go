@@ -19,7 +19,6 @@ import (
 
 // addApplications creates keys of every kind, and the applications that use them. None of those has an officer's rights.
 func (d *decade) addApplications() {
-	const quarter = 90 * oneDay
 	d.users["app"] = d.withFiles("app", "app")
 	d.timers["app"] = renewalTimer{d.app, d.timerUnit}
 	for _, name := range []string{"archiver", "yearly", "ledger", "shop", "web", "payouts"} {
@@ -31,6 +30,10 @@ func (d *decade) addApplications() {
 	for i := range percentOfKeys(1) {
 		d.addPartner(fmt.Sprint("shop/partner", i))
 	}
+	d.addForgottenCopy(readAfterSignOff)
+	d.addForgottenCopy(readWhileScheduled)
+	d.addPinned(pinnedKey)
+	d.addPinned(misplacedKey)
 
 	archive := func(write protector) func(*decadeKey) {
 		return func(k *decadeKey) { d.archive(k, "archiver", "yearly", write) }
@@ -39,7 +42,7 @@ func (d *decade) addApplications() {
 		return func(k *decadeKey) { d.signs(k, "shop", algorithm, true) }
 	}
 	policy := read(d.t, "testdata/decade.yaml")
-	left := *decadeKeys - d.countKeys() - decadeIssuerKeys
+	left := *decadeKeys - d.countKeys() - decadeIssuerKeys - bytes.Count(policy, []byte("algorithm:"))
 	for _, group := range []struct {
 		percent      int
 		name, fields string
@@ -55,6 +58,7 @@ func (d *decade) addApplications() {
 		{1, "archive/searches", "aes-256-gcm, class: searchable, kind: convergent", 0, archive(d.derive)},
 		{1, "archive/inbox", "rsa-2048-oaep, class: stored, rotate_every: 270d", 3 * quarter, archive(d.encrypt)},
 		{1, "archive/capsules", "ml-kem-768, class: stored, rotate_every: 270d", 3 * quarter, archive(d.encapsulate)},
+		{1, "archive/letters", "ecdh-p256, class: stored, rotate_every: 270d", 3 * quarter, archive(d.agree)},
 		{100, "archive/files", "aes-256-gcm, class: stored", quarter, archive(d.encrypt)}, // all that are left
 	} {
 		for i := range min(left, percentOfKeys(group.percent)) {
@@ -161,6 +165,9 @@ func (d *decade) archive(k *decadeKey, writer, reader string, write protector) {
 		values   []*storedValue
 		lastYear int
 	)
+	if k.rotatesEvery != 0 {
+		k.firstEndsAs = "deactivated"
+	}
 	d.inTurn(k.name, writer, func(c *client.Client) error {
 		mu.Lock()
 		defer mu.Unlock()
@@ -185,10 +192,19 @@ func (d *decade) archive(k *decadeKey, writer, reader string, write protector) {
 	}})
 }
 
-// rewraps carries one value from the first day through every version, and signs off the versions behind it.
 func (d *decade) rewraps(k *decadeKey) {
+	d.inTurn(k.name, "ledger", d.rewrapper(k, func(reply *vaultpb.SignOffReply) error {
+		if skipped := reply.GetSkipped(); len(skipped) > 0 {
+			return fmt.Errorf("%w: a range skipped %v", notDestroyed, skipped)
+		}
+		return nil
+	}))
+}
+
+// rewrapper carries one value from the first day through every version, and signs off the versions behind it.
+func (d *decade) rewrapper(k *decadeKey, check func(*vaultpb.SignOffReply) error) func(*client.Client) error {
 	var row *storedValue
-	d.inTurn(k.name, "ledger", func(c *client.Client) (err error) {
+	return func(c *client.Client) (err error) {
 		if row == nil {
 			row, err = d.encrypt(c, k.name)
 			return err
@@ -206,9 +222,12 @@ func (d *decade) rewraps(k *decadeKey) {
 			return err
 		}
 		k.finishReplaced(d.clock.Now())
-		_, err = c.SignOff(d.t.Context(), &vaultpb.SignOffRequest{RequestId: d.requestID(), Name: k.name, Below: row.version})
-		return err
-	})
+		reply, err := c.SignOff(d.t.Context(), &vaultpb.SignOffRequest{RequestId: d.requestID(), Name: k.name, Below: row.version})
+		if err != nil {
+			return err
+		}
+		return check(reply)
+	}
 }
 
 // keepsSessions reads each value until its data lifetime is over.

@@ -23,6 +23,7 @@ type decadeEvent struct {
 func (d *decade) planEvents(end time.Duration) []decadeEvent {
 	within := func(span time.Duration) time.Duration { return time.Duration(d.random.Int64N(int64(span))) }
 	events := []decadeEvent{{end/6 + within(end/6), d.switchOffForAMonth}, {end/2 + within(end/6), d.restoreAfterAFire}}
+	events = append(events, decadeEvent{end * 7 / 10, d.copies[readWhileScheduled].discard})
 	for year := range int(end / oneYear) {
 		start := time.Duration(year) * oneYear
 		events = append(events,
@@ -167,7 +168,8 @@ func (d *decade) runRestoreGuide(collected string) {
 		d.people[name].agrees()
 	}
 	for _, name := range present {
-		d.tally.typed(restoring, 2) // with the copying of the answer
+		d.tally.openedShare(restoring)
+		d.tally.typed(restoring, 1) // the copying of the answer
 		person := d.people[name].runs(append(strings.Fields(takePart), d.identityOf(name)...)...)
 		confirm(name, words)
 		person.answers(yesOrNo, "yes")
@@ -202,7 +204,7 @@ func (d *decade) followUpRestore() {
 		d.tally.typed(restoring, 2) // with crontab
 		person := d.ben.with("HOME", d.t.TempDir())
 		person.ok(d.t, manualtest.Split(d.taken["context add"], "ben", name)...)
-		d.administrator(post, person, name)
+		d.addPerson(post, person, name)
 		return person
 	}
 	d.admin = takeOffice("admin", "dora")
@@ -217,11 +219,6 @@ func (d *decade) followUpRestore() {
 		d.types(takingOver, "ca create --auto-renew "+name)
 	}
 	for _, name := range d.wallets {
-		d.typesWith(releasing, "wallet release --reason compared "+name, func(request string) {
-			for _, approver := range treasurers[:2] {
-				d.tally.typed(releasing, 1)
-				d.users[approver].ok(d.t, "request", "approve", "--yes", request)
-			}
-		})
+		d.types(releasing, "wallet release --reason compared "+name)
 	}
 }

@@ -40,6 +40,9 @@ type issuedCredential struct {
 	revoked bool
 }
 
+// credentialJudges are the programs of a relying party, by name. Each must be right on its own.
+type credentialJudges map[string]func(*decadeIssuer) (accepted func(issuedCredential) bool, err error)
+
 // decadeIssuer is an issuer with its requester and its relying party, which polls once a round.
 type decadeIssuer struct {
 	*decade
@@ -47,9 +50,9 @@ type decadeIssuer struct {
 	folder    string // the relying party's
 	revocable bool
 
-	issue func(*decadeIssuer, *client.Client) (issuedCredential, error)
-	poll  func(*decadeIssuer) (signers []string, err error)
-	judge func(*decadeIssuer) (accepted func(issuedCredential) bool, err error)
+	issue  func(*decadeIssuer, *client.Client) (issuedCredential, error)
+	poll   func(*decadeIssuer) (signers []string, err error)
+	judges credentialJudges
 
 	valid   []issuedCredential
 	trusted []string
@@ -58,7 +61,8 @@ type decadeIssuer struct {
 
 func (d *decade) addIssuers() {
 	const published = " --publish https://vault.example.com"
-	d.types(settingUp, "ca create pki/root --subject CN=Root"+published)
+	rootLife := fmt.Sprintf(" --life %dd", max(*decadeDays, shortestRun)-10) // so that a shorter run also outlives its first root
+	d.types(settingUp, "ca create pki/root --subject CN=Root"+rootLife+published)
 	add := func(name, flags, template string, keptAfterRestore time.Duration, is decadeIssuer) {
 		d.types(settingUp, "ca create "+name+" --class tokens "+flags+published)
 		d.types(settingUp, "ca template set "+name+" t "+template)
@@ -72,12 +76,15 @@ func (d *decade) addIssuers() {
 	// A restored CA does not know all its certificates, so it keeps a version for as long as one could be valid.
 	for _, name := range decadeIntermediates {
 		add(name, "--parent pki/root --life 1y --auto-renew --subject CN="+name, "--allow dns:*.example.com --usage server --life 60d", oneYear,
-			decadeIssuer{revocable: true, issue: (*decadeIssuer).issueX509, poll: (*decadeIssuer).pollCRLs, judge: (*decadeIssuer).askOpenSSL})
+			decadeIssuer{revocable: true, issue: (*decadeIssuer).issueX509, poll: (*decadeIssuer).pollCRLs,
+				judges: credentialJudges{"OpenSSL": (*decadeIssuer).askOpenSSL, "GnuTLS": (*decadeIssuer).askGnuTLS}})
 	}
 	add("pki/ssh", "--issues ssh", "--allow user:web --life 60d", 90*oneDay,
-		decadeIssuer{revocable: true, issue: (*decadeIssuer).issueSSH, poll: (*decadeIssuer).pollSSH, judge: (*decadeIssuer).askOpenSSH})
+		decadeIssuer{revocable: true, issue: (*decadeIssuer).issueSSH, poll: (*decadeIssuer).pollSSH,
+			judges: credentialJudges{"OpenSSH": (*decadeIssuer).askOpenSSH}})
 	add("pki/jwt", "--issues jwt", "--allow sub:web --allow aud:api --life 1h", 0,
-		decadeIssuer{issue: (*decadeIssuer).issueJWT, poll: (*decadeIssuer).pollJWKS, judge: (*decadeIssuer).askJOSE})
+		decadeIssuer{issue: (*decadeIssuer).issueJWT, poll: (*decadeIssuer).pollJWKS,
+			judges: credentialJudges{"go-jose": (*decadeIssuer).askJOSE}})
 }
 
 func (is *decadeIssuer) run(c *client.Client) (err error) {
@@ -97,7 +104,14 @@ func (is *decadeIssuer) run(c *client.Client) (err error) {
 			return fmt.Errorf("%w: %s, needed until %s", staysTrusted, signer, is.needed[signer])
 		}
 	}
-	accepted, err := is.judge(is)
+	for judge := range is.judges {
+		is.tally.outcome(is.key.name+", by "+judge, is.checkVerdicts(judge))
+	}
+	return nil
+}
+
+func (is *decadeIssuer) checkVerdicts(judge string) error {
+	accepted, err := is.judges[judge](is)
 	if err != nil {
 		return err
 	}
@@ -106,11 +120,11 @@ func (is *decadeIssuer) run(c *client.Client) (err error) {
 		case issued.revoked && accepted(issued):
 			return fmt.Errorf("%w: %s", revokedAccepted, issued.serial)
 		case issued.revoked:
-			is.tally.count("checks of revoked certificates", 1)
+			is.tally.count("checks of revoked certificates: "+judge, 1)
 		case !accepted(issued) || !slices.Contains(is.trusted, issued.signer):
 			return fmt.Errorf("%w: %s of version %d", validRejected, issued.serial, issued.version)
 		default:
-			is.tally.count("checks of valid certificates and tokens", 1)
+			is.tally.count("checks of valid certificates and tokens: "+judge, 1)
 		}
 	}
 	return nil
@@ -205,7 +219,7 @@ func (is *decadeIssuer) pollCRLs() (signers []string, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		if crl.Issuer.CommonName == is.key.name {
+		if strings.HasPrefix(crl.Issuer.CommonName, is.key.name) { // later versions have a suffix
 			signers = append(signers, hex.EncodeToString(crl.AuthorityKeyId))
 		}
 	}
@@ -223,6 +237,25 @@ func (is *decadeIssuer) askOpenSSL() (func(issuedCredential) bool, error) {
 		return nil, fmt.Errorf("%w: %s", validRejected, r.Stderr)
 	}
 	return func(issued issuedCredential) bool { return strings.Contains(r.Stdout, issued.serial+": OK") }, err
+}
+
+// askGnuTLS finds what OpenSSL forgives: GnuTLS keeps one CRL for each issuer's name, and accepts a certificate without one.
+func (is *decadeIssuer) askGnuTLS() (func(issuedCredential) bool, error) {
+	command := fmt.Sprintf("-f +%d certtool --verify --load-ca-certificate roots.pem --load-crl crls.pem --infile ",
+		is.clock.Ahead()/time.Second+1)
+	good := map[string]bool{}
+	for _, issued := range is.valid {
+		r, err := harness.Shell{Dir: is.folder}.Run(is.t.Context(), "faketime", strings.Fields(command+issued.serial)...)
+		if err != nil {
+			return nil, err
+		}
+		_, verdict, _ := strings.Cut(r.Stdout, "Chain verification output:")
+		good[issued.serial] = strings.HasPrefix(verdict, " Verified.")
+		if !good[issued.serial] && !strings.Contains(verdict, "chain is revoked") {
+			return nil, fmt.Errorf("%w: %s%s", validRejected, verdict, r.Stderr)
+		}
+	}
+	return func(issued issuedCredential) bool { return good[issued.serial] }, nil
 }
 
 func (is *decadeIssuer) issueSSH(c *client.Client) (none issuedCredential, _ error) {

@@ -22,6 +22,9 @@ type decadeKey struct {
 	rotatesEvery time.Duration // zero: never
 	// keptAfterRestore is how long it takes until a restored cluster knows again that a version is finished.
 	keptAfterRestore time.Duration
+	// firstEndsAs is the state in which the last round must have found version 1, if that matters.
+	firstEndsAs string
+	needed      uint32 // a version that has data although it was signed off; zero: none
 
 	primary      uint32
 	primarySince time.Time
@@ -74,9 +77,12 @@ func (d *decade) inspectVersions() {
 			switch {
 			case v.GetState() == "destroyed":
 				k.destroyed++
-			case finished && d.clock.Now().After(deadline):
+			case finished && v.GetVersion() != k.needed && d.clock.Now().After(deadline):
 				d.tally.outcome(k.name, fmt.Errorf("%w: since %s: %v; %v", notDestroyed, at, v, reply.GetKey().GetSteps()))
 			}
+		}
+		if state := reply.GetKey().GetVersions()[0].GetState(); d.over && k.firstEndsAs != "" && state != k.firstEndsAs {
+			d.tally.outcome(k.name, fmt.Errorf("%w: version 1 is %s, not %s", wrongState, state, k.firstEndsAs))
 		}
 		versions += len(reply.GetKey().GetVersions())
 		destroyed += k.destroyed

@@ -16,13 +16,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/health/alert"
 )
 
-// types runs a command as the officer. If it needs approval, two custodians approve it, and the officer repeats it.
+// types runs a command as the administrator, who repeats it after the approvals that it needs.
 func (d *decade) types(why chore, command string) outcome {
-	d.t.Helper()
-	return d.typesWith(why, command, func(request string) { d.custodiansType(why, "request approve --yes "+request, "alice", "bob") })
-}
-
-func (d *decade) typesWith(why chore, command string, approve func(request string)) outcome {
 	d.t.Helper()
 	const needsApproval, mostRequests = 5, 3
 	for requests := 0; ; requests++ {
@@ -34,14 +29,42 @@ func (d *decade) typesWith(why chore, command string, approve func(request strin
 		if o.code != needsApproval || requests == mostRequests {
 			d.t.Fatalf("%s\n%s%s", o, o.out, o.errors)
 		}
-		approve(d.admin.field(d.t, "items.0.id", "request", "list"))
+		d.approve(why)
+	}
+}
+
+// approve asks two people for each rule of the waiting request: officers, treasurers or custodians.
+func (d *decade) approve(why chore) {
+	d.t.Helper()
+	var waiting struct {
+		Items []struct {
+			ID      string
+			Quorums []struct{ Can []string }
+		}
+	}
+	d.admin.document(d.t, &waiting, "request", "list")
+	command := "request approve --yes " + waiting.Items[0].ID
+	for _, quorum := range waiting.Items[0].Quorums {
+		if len(quorum.Can) != 3 {
+			d.t.Fatalf("every group has three members, but %v can approve", quorum.Can)
+		}
+		for i := range 2 {
+			name, isCustodian := strings.CutPrefix(quorum.Can[(d.round+i)%len(quorum.Can)], "custodian/")
+			if isCustodian {
+				d.custodiansType(why, command, name)
+				continue
+			}
+			d.tally.typed(why, 1)
+			d.tally.count("approvals with certificates: "+string(why), 1)
+			d.users[name].ok(d.t, strings.Fields(command)...)
+		}
 	}
 }
 
 func (d *decade) custodiansType(why chore, command string, names ...string) {
 	d.t.Helper()
 	for _, name := range names {
-		d.tally.typed(why, 1)
+		d.tally.openedShare(why)
 		home := d.people[name].dir
 		person := caller{dir: home, env: map[string]string{"HOME": home}}
 		person.ok(d.t, append(strings.Fields(command), d.identityOf(name)...)...)
@@ -52,7 +75,7 @@ func (d *decade) identityOf(custodian string) []string {
 	return []string{"--identity", custodian + ".identity", "--passphrase-file", filepath.Join(d.secrets, "passphrase")}
 }
 
-type shownAlert struct{ Name, Node, What, Next string }
+type shownAlert struct{ Name, Node, What, Next, Event string }
 
 // remedy returns what the officer does about an alert, or nil.
 func (d *decade) remedy(name string) func(shownAlert) {
@@ -63,6 +86,9 @@ func (d *decade) remedy(name string) func(shownAlert) {
 		"kmip-clients-ending": d.replaceFixedSecrets,
 		"roots-ending":        d.replaceRoot,
 		"renewals-blocked":    d.moveIntermediates,
+		"versions-kept":       d.confirmKept,
+		"scheduled-key-used":  d.acknowledgeRead,
+		"addresses-ending":    d.keepKeyPair,
 	}[name]
 }
 
@@ -78,7 +104,7 @@ func (d *decade) alerts() (all []shownAlert) {
 		// The notice stays for the intermediates, until they are moved to the new root.
 		needsRoot := a.GetName() == "roots-ending" && strings.Contains(a.GetWhat(), "pki/root")
 		if !ofThisMachine && (a.GetSeverity() != alert.Notice || needsRoot) {
-			all = append(all, shownAlert{a.GetName(), a.GetNode(), a.GetWhat(), a.GetNext()})
+			all = append(all, shownAlert{a.GetName(), a.GetNode(), a.GetWhat(), a.GetNext(), a.GetEvent().GetId()})
 		}
 	}
 	return all
@@ -112,13 +138,19 @@ var pauseAlerts = []string{
 	"node-alone", "node-no-lease", "node-certificate-ending", "keys-not-backed-up", "backup-old", "logs-filling", "receiver-behind",
 }
 
+// followsPause includes a renewal that was late only because its date fell within the step.
+func (a shownAlert) followsPause() bool {
+	lateRenewal := a.Name == "renewals-blocked" && strings.Contains(a.What, "it is overdue")
+	return lateRenewal || slices.Contains(pauseAlerts, a.Name)
+}
+
 func (d *decade) attendToAlerts() {
 	alerts := d.alerts()
 	if d.round%10 != 0 && !d.over {
-		alerts = slices.DeleteFunc(alerts, func(a shownAlert) bool { return slices.Contains(pauseAlerts, a.Name) })
+		alerts = slices.DeleteFunc(alerts, shownAlert.followsPause)
 	}
 	for _, a := range alerts {
-		if remedy := d.remedy(a.Name); remedy != nil {
+		if remedy := d.remedy(a.Name); remedy != nil && !a.followsPause() {
 			d.tally.log(a.Name + ": " + a.What)
 			d.tally.count("alerts: "+a.Name, 1)
 			remedy(a)
@@ -176,13 +208,13 @@ func (d *decade) moveIntermediates(a shownAlert) {
 	var blocked struct {
 		Items []struct{ Name, Detail string }
 	}
-	d.types(replacingRoot, "report calendar -o json --alert "+a.Name).decode(d.t, &blocked)
+	d.types(movingCAs, "report calendar -o json --alert "+a.Name).decode(d.t, &blocked)
 	for _, ca := range blocked.Items {
 		if !strings.Contains(ca.Detail, "another root") {
 			d.tally.outcome(ca.Name, fmt.Errorf("%w: %s", needlessWarning, ca.Detail))
 			continue
 		}
-		d.types(replacingRoot, "key rotate "+ca.Name)
-		d.types(replacingRoot, "ca create "+ca.Name+" --parent pki/root --publish-before 2d")
+		d.types(movingCAs, "key rotate "+ca.Name)
+		d.types(movingCAs, "ca create "+ca.Name+" --parent pki/root --publish-before 2d")
 	}
 }

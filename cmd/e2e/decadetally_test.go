@@ -22,12 +22,17 @@ const (
 	callRefused     harm = "calls refused"
 	notRotated      harm = "keys not rotated"
 	notDestroyed    harm = "finished versions not destroyed"
+	notKept         harm = "needed versions not kept or not reported"
+	wrongState      harm = "first versions in the wrong state at the end"
 	staysTrusted    harm = "old issuing keys still trusted"
 	// The officer has no remedy for ordinary keys, intermediate CAs or renewable credentials, so work for those counts here too.
 	needlessWarning harm = "warnings without a remedy, or that their remedy did not clear"
 )
 
-var harms = []harm{dataLost, revokedAccepted, validRejected, callRefused, notRotated, notDestroyed, staysTrusted, needlessWarning}
+var harms = []harm{
+	dataLost, revokedAccepted, validRejected, callRefused, notRotated, notDestroyed, notKept, wrongState, staysTrusted,
+	needlessWarning,
+}
 
 func (h harm) Error() string { return string(h) }
 
@@ -45,6 +50,12 @@ const (
 	restoring     chore = "the restore"
 	releasing     chore = "releasing wallets after the restore"
 	takingOver    chore = "taking over CA renewals after the restore"
+
+	grantingSignOff chore = "granting sign-off to a job"
+	confirmingKept  chore = "confirming that kept versions stay"
+	finishingKept   chore = "signing off a kept version"
+	pinning         chore = "moving a pinned key to its class"
+	movingCAs       chore = "moving intermediates to the new root"
 )
 
 // decadeTally counts harms instead of stopping at the first, so that one run shows all of them.
@@ -91,6 +102,12 @@ func (y *decadeTally) count(what string, n int) {
 }
 
 func (y *decadeTally) typed(why chore, commands int) { y.count("commands: "+string(why), commands) }
+
+// openedShare counts a command for which a custodian takes out their identity file.
+func (y *decadeTally) openedShare(why chore) {
+	y.typed(why, 1)
+	y.count("openings of shares: "+string(why), 1)
+}
 
 func (y *decadeTally) report() {
 	table := "the result\n"

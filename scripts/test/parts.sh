@@ -235,6 +235,7 @@ part decade "three production nodes with 1,000 keys live through ten years, and 
   package=cmd/e2e tests=TestADecade seeded=yes
 # A ten-year root expires within these days. The test skips itself where the production page cannot be followed.
 part_decade() {
+  ./scripts/packages.sh install faketime gnutls-bin:certtool
   limit=6h gotest -count=1 -v -run "$(exactly TestADecade)" ./cmd/e2e -decade.days 3660 |
     sed -u 's/^--- SKIP: TestADecade .*/TestADecade: NOT RUN/'
 }

@@ -1,4 +1,4 @@
-# The classes and grants that TestADecade adds to the packaged policy. The test appends the keys.
+# The classes and grants that TestADecade adds to the packaged policy. The test appends most of the keys.
 classes:
   - name: rewrapped
     lease: leased
@@ -29,10 +29,15 @@ classes:
 
 grants:
   - {who: archiver, actions: [encrypt, mac, encapsulate], path: archive, review_after: 1y}
-  - {who: yearly, actions: [decrypt, verify-mac, decapsulate], path: archive, review_after: 1y}
+  - {who: yearly, actions: [decrypt, verify-mac, decapsulate, derive], path: archive, review_after: 1y}
+  - {who: yearly, actions: [decrypt], path: ledger, review_after: 1y}
   - {who: ledger, actions: [encrypt, decrypt, rewrap], path: ledger, review_after: 1y}
   - {who: shop, actions: [user], path: shop, review_after: 1y}
   - {who: web, actions: [issue], path: pki, review_after: 1y}
   - {who: payouts, actions: [sign], path: treasury, review_after: 1y}
 
 keys:
+  - {name: ledger/invoices, algorithm: aes-256-gcm, class: rewrapped}
+  - {name: ledger/contracts, algorithm: aes-256-gcm, class: rewrapped}
+  - {name: shop/releases, algorithm: ecdsa-secp256k1, class: pinned}
+  - {name: shop/address, algorithm: ecdsa-secp256k1, class: signing} # a mistake, of which an alert must warn in time
