@@ -237,12 +237,18 @@ func (d *decade) awaitSteps(c *client.Client, key string) error {
 			if step.GetUntil() != nil && step.GetUntil().AsTime().Before(d.clock.Now().Add(time.Minute)) {
 				return fmt.Errorf("a step is due: %v", step)
 			}
-			if step.GetStuck() && step.GetStep() == "renew" {
+			if step.GetStuck() && step.GetStep() == "renew" && !d.mustMove(c, key) {
 				return errors.New("its renewal is late")
 			}
 		}
 		return err
 	})
+}
+
+// mustMove reports whether a CA's renewal waits for the officer to move it to the new root.
+func (d *decade) mustMove(c *client.Client, ca string) bool {
+	reply, err := c.GetIssuer(d.t.Context(), &vaultpb.GetIssuerRequest{Name: ca})
+	return err == nil && strings.Contains(reply.GetIssuer().GetAutoRenew().GetObstacle(), "another root")
 }
 
 // hasYoungCertificate reports whether a user's certificate is in the first half of its life.
