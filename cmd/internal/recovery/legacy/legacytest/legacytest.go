@@ -30,7 +30,7 @@ var cmd = func() string {
 func Unpack(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()
-	if err := unpack(filepath.Join(cmd, "internal", "legacy", "testdata", "release-f15aee9.tar.gz"), dir); err != nil {
+	if err := unpack(filepath.Join(cmd, "internal", "recovery", "legacy", "testdata", "release-f15aee9.tar.gz"), dir); err != nil {
 		t.Fatalf("unpacking the cluster of release f15aee9: %v", err)
 	}
 	return dir
