@@ -122,7 +122,8 @@ var versionTable = Layout{
 	Brief: []Column{At("version"), {"STATE", stateOf}, As("since", "changed_at"), {"LAST USED", lastUsed}, As("exported", "exported_at"),
 		{"NEXT", NextDate}, {"ORIGIN", foreignOrigin}, At("reason"),
 		{"DATA", finishOf}},
-	Wide: append([]Column{At("version"), {"STATE", stateOf}}, append(ColumnsOf("origin", "reason", "created_at", "changed_at", "compromised_at", "destroy_at", "last_used_at", "exported_at"),
+	Wide: append([]Column{At("version"), {"STATE", stateOf}}, append(
+		ColumnsOf("origin", "reason", "created_at", "changed_at", "compromised_at", "destroy_at", "last_used_at", "exported_at"),
 		Column{"PLANNED", planned}, Column{"DATA", finishOf})...),
 }
 

@@ -137,6 +137,9 @@ func (v decision) signEach(ctx context.Context, c *client.Client, ids []string) 
 			failed = cmp.Or(failed, err)
 		}
 	}
+	if failed != nil && len(approved.GetItems()) == 0 {
+		return failed
+	}
 	summary := fmt.Sprintf("Requests that you approved: %d of %d.\n", len(approved.GetItems()), len(ids))
 	if len(ids) == 0 {
 		summary = "No request waits for your approval.\n"
