@@ -46,11 +46,13 @@ new_lines >"$work/new.patch"
 # The linter keeps its cache in the user's cache directory. This version stores relative paths there, so clones can share it.
 linter=$(go tool -n -modfile=scripts/tools/golangci-lint/go.mod golangci-lint)
 
-# Only packages with new lines are loaded: the dependencies of some tests in interop take minutes.
+# Only packages with new lines are loaded: the dependencies of some tests in interop take minutes. A changed import path
+# alone does not count, or moving a package would load all of its users.
 declare -A directories
 while read -r directory; do
   directories[$(module_of "$directory")]+=$root/$directory$'\n'
-done < <(awk '/^\+\+\+ b\// { file = substr($2, 3); next } /^\+/ { print file }' "$work/new.patch" | uniq | xargs -r dirname | sort -u)
+done < <(awk '/^\+\+\+ b\// { file = substr($2, 3); next } /^\+\t"[^"]*"$/ { next } /^\+/ { print file }' "$work/new.patch" |
+  uniq | xargs -r dirname | sort -u)
 
 code=0
 [ $# -gt 0 ] || set -- "${!directories[@]}"
