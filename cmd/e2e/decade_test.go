@@ -98,6 +98,7 @@ func TestADecade(t *testing.T) {
 	d.requireWholeLives()
 	d.lacksOnlyASecondDisk()
 	d.admin.ok(t, append(d.page.Args("doctor --production"), "--accept", strings.Join(d.accepted, ","))...)
+	d.page.Script() // the rest adds a team, which TestTheProductionPage does
 	d.requireOneHistory()
 }
 
