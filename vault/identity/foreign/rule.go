@@ -242,6 +242,26 @@ func CanName(a fsm.ForeignAuthority, identity string) error {
 		a.Name, identity, a.Identity, a.Match)
 }
 
+// CanAdmit says why a rule refuses every certificate, or returns nil. Earlier releases accepted such rules, so
+// callers only warn.
+func CanAdmit(a fsm.ForeignAuthority) error {
+	r, err := newRule(a.Match, a.Identity, a.Groups)
+	if err != nil {
+		return err
+	}
+	for i, t := range append([]template{r.identity}, r.groups...) {
+		what := "the group"
+		if i == 0 {
+			what = "the identity"
+		}
+		// A value has at least one character, and a letter is valid at any position.
+		if err := fsm.ValidPersonName(strings.Join(t.texts, "x")); err != nil {
+			return fmt.Errorf("%s %q cannot produce a valid name, as in this example: %w", what, t.text, err)
+		}
+	}
+	return nil
+}
+
 // GroupsOf are the groups that follow from an identity alone, sorted. A group may also be made of a part of the certificate's name that the identity leaves out.
 func GroupsOf(a fsm.ForeignAuthority, identity string) (groups []string) {
 	r, err := newRule(a.Match, a.Identity, a.Groups)

@@ -116,6 +116,32 @@ func TestRulesThatSayNothing(t *testing.T) {
 	}
 }
 
+func TestARuleThatAdmitsNobodyIsNamed(t *testing.T) {
+	for _, c := range []struct{ identity, group, says string }{
+		{"{name}", "all", ""},
+		{"mail.{name}", "team-{name}", ""},
+		{strings.Repeat("a", 63) + "{name}", "all", ""},
+		{strings.Repeat("a", 64) + "{name}", "all", "the identity"},
+		{"{name}@example.com", "all", `the identity "{name}@example.com"`},
+		{"-{name}", "all", `the identity "-{name}"`},
+		{"{name}", "team/{name}", `the group "team/{name}"`},
+	} {
+		a := fsm.ForeignAuthority{Match: "email:{name}@example.com", Identity: c.identity, Groups: []string{c.group}}
+		r, err := newRule(a.Match, a.Identity, a.Groups)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, refusal := r.apply(certificate(t, "email:a@example.com"))
+		warning := CanAdmit(a)
+		if admits := c.says == ""; (refusal == nil) != admits || (warning == nil) != admits {
+			t.Errorf("%s, %s: the refusal is %v, and the warning %v", c.identity, c.group, refusal, warning)
+		}
+		if warning != nil && !strings.Contains(warning.Error(), c.says) {
+			t.Errorf("%s, %s: %v; want %s", c.identity, c.group, warning, c.says)
+		}
+	}
+}
+
 // FuzzOneNameOneIdentity: what fits is the template with its values put in, and two names never become one identity that has all values.
 func FuzzOneNameOneIdentity(f *testing.F) {
 	f.Add("spiffe://prod.example/ns/{ns}/sa/{name}", "{ns}.{name}", "spiffe://prod.example/ns/a/sa/b.c", "spiffe://prod.example/ns/a.b/sa/c")

@@ -76,6 +76,9 @@ The match can also be dns:{name}.svc.example, email:{name}@example.com or cn:{na
 				if freed != "" {
 					e.Say("warning: %s", freed)
 				}
+				if err := foreign.CanAdmit(ruleOf(a)); err != nil {
+					e.Say("warning: this rule admits no client: %v", err)
+				}
 				warnOfThieves(cmd.Context(), e, c, a.GetName())
 				return nil
 			})(cmd, args)
