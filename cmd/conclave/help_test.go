@@ -74,3 +74,16 @@ func TestACommandHasTheSameHelpAloneAndInTheWholeTree(t *testing.T) {
 		}
 	}
 }
+
+// The help describes the newest feature level, as the guides do. The upgrade pages have the earlier ones.
+func TestHelpNamesNoEarlierRelease(t *testing.T) {
+	earlier := regexp.MustCompile(`(?i)\b(release 0\.\d|level \d)\b`)
+	for _, c := range allCommands(cli.Root(deps()))[1:] {
+		if strings.HasPrefix(c.CommandPath(), "conclave migrate") {
+			continue
+		}
+		if found := earlier.FindString(strings.Join(strings.Fields(cli.Help(c, 80)), " ")); found != "" {
+			t.Errorf("the help of %s names %q", c.CommandPath(), found)
+		}
+	}
+}

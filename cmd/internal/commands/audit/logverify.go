@@ -52,10 +52,7 @@ With --data-dir and --log-key, verify the log in a node's directory of an archiv
 there.
 
 With --from, also verify that the log is consistent with a checkpoint that you saved earlier. This shows that nothing before that
-checkpoint was rewritten.
-
-You can also verify exports and proofs from release 0.1, and verify a migrated log against a checkpoint from that release
-(conclave help migrate).`,
+checkpoint was rewritten.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if kept.dir != "" && len(args) == 1 {
 				return cli.BadArgument("give either FILE or --data-dir", "")

@@ -85,9 +85,7 @@ One line can stand for several uses, and then gives their count: the items of a 
 A line with the outcome not-recorded marks where a node could not record uses, or may have lost records because it was killed.
 
 With --data-dir, the records are read from files, such as an archive or the disk of a former node. The files are encrypted, so you
-also need --log-key. They identify keys by ID. If you have specified a cluster, the command asks it for the key names.
-
-Files from release 0.1 are not encrypted, and need only --data-dir.`,
+also need --log-key. They identify keys by ID. If you have specified a cluster, the command asks it for the key names.`,
 		Example: `  conclave usage list --key payments/eu --since 24h
   conclave usage list --actor ada --action sign --since 7d --until 1d
   conclave usage list --result refused
@@ -318,8 +316,6 @@ recomputed the chain.
 With --node, the log is compared with that node's anchors in the lifecycle log. This detects truncation, and forgery by an attacker
 who has the log key. The anchors come from the cluster or, with --log, from an export, which is verified first. The last minute may
 not be anchored yet.
-
-A log from release 0.1 has neither authenticated records nor anchors. Verify it without --log-key and --node.
 
 An archive lacks the most recent records. Pass the directory that has them with --continued-in, or exclude later anchors with
 --until. Also use --until if another machine has since taken over the node's name.`,

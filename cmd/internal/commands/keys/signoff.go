@@ -48,10 +48,10 @@ func keySignOff(e *cli.Env) *cobra.Command {
 		"conclave bulk retire --finished takes them. A sign-off itself stops no use.\n\n" +
 		"You speak for every caller of those versions. Sign off only after every store has been re-encrypted, and every " +
 		"earlier backup has expired. A later use of a version withdraws its sign-off.\n\n" +
-		"--below needs feature level 5, and the right sign-off or the right and approvals to destroy the key. From level 6 it " +
-		"skips and names the versions that were seen to be needed, and still exits with 0.\n\n" +
-		"--version signs off one version, even if it is kept. It needs feature level 6, and the right and approvals to destroy " +
-		"the key."
+		"--below needs the right sign-off, or the right and approvals to destroy the key. It skips and names the " +
+		"versions that were seen to be needed, and still exits with 0. At a lower feature level it can cover such a " +
+		"version (conclave help upgrade).\n\n" +
+		"--version signs off one version, even if it is kept. It needs the right and approvals to destroy the key."
 	c.Example = "  conclave key sign-off orders --below 3 --reason re-encrypted\n" +
 		"  conclave key sign-off orders --version 1 --reason \"the archive is deleted\"\n" +
 		"  conclave key sign-off orders --withdraw --version 1"

@@ -329,7 +329,7 @@ func agreeCommand(e *cli.Env) *cobra.Command {
 		"Grants and logs call this action derive."
 	c.Flags().StringVar(&peer, "peer", "", "`file` with the peer's public key on the same curve: SubjectPublicKeyInfo, PEM or DER; - is stdin")
 	outFlag(c, &out)
-	versionFlag(e, c, &req.Version, "an active or, from feature level 6, a deactivated version; 0 means the primary version")
+	versionFlag(e, c, &req.Version, "an active or deactivated version; 0 means the primary version")
 	reasonFlag(c, &req.Reason)
 	cli.Required(c, "peer")
 	return c
