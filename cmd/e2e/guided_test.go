@@ -28,6 +28,7 @@ type guided struct {
 	acts     map[string]int // commands of the page, by who ran them
 	carried  int            // files that went to or came from a custodian
 
+	lost    []string // the nodes that the custodians must know to be off
 	words   string   // of the request
 	resumes []string // bob's command, if he is to be interrupted
 	inTurn  bool     // bob is interrupted and comes later; otherwise he and alice act at the same moment
@@ -37,6 +38,7 @@ func (c *ownCluster) guided(t *testing.T, book *manualtest.Page, here ...string)
 	t.Helper()
 	g := &guided{t: t, c: c, book: book, operator: newSitter(t), people: map[string]*sitter{}, acts: map[string]int{}}
 	g.dir = filepath.Join(g.operator.dir, "recovery")
+	g.lost = []string{"m1", "m2"}
 	g.here = append(here, "sudo -u conclave ", "", "/var/tmp/recovery", g.dir, "n1", "m1", "n2", "m2", "n3", "m3")
 	for _, who := range []string{"alice", "bob"} {
 		g.people[who] = newSitter(t)
@@ -119,7 +121,8 @@ func (g *guided) begins() {
 		command := g.by(who, answer)
 		person.runs(command...).hears(g.words, "the operator")
 		person.agrees()
-		if asked := person.answers(yesOrNo, "yes"); !strings.Contains(oneLine(asked), "off: the former m1, m2") {
+		asked := person.answers(yesOrNo, "yes")
+		if !strings.Contains(oneLine(asked), "off: the former "+strings.Join(g.lost, ", ")) {
 			g.t.Errorf("the question does not tell the lost nodes from the new ones:\n%s", asked)
 		}
 		person.sees("Send " + who + ".answer")

@@ -120,6 +120,7 @@ func TestACommandThatPanics(t *testing.T) {
 
 	g := c.guided(t, manualtest.Open(t, "recovery.md#entry-panics"),
 		"4711", index, "n1,n2", strings.Join(others, ","), "/etc/conclave/node.yaml", survivor.config())
+	g.lost = others // any node may have met the entry first
 	g.command = g.by("operator", g.line("conclave recover"))
 	g.begins()
 	if log := string(read(t, filepath.Join(g.dir, "recovery.log"))); !strings.Contains(log, "entry "+index+": key.update shop") {
