@@ -34,16 +34,10 @@ func promtool(t *testing.T) string {
 	return fmt.Sprintf("%q", path)
 }
 
-// TestAlertRules: promtool accepts them, and each fires in a test.
+// TestAlertRules: promtool accepts the rules, and runs their tests. Package alert checks that each rule has one.
 func TestAlertRules(t *testing.T) {
 	t.Parallel()
 	caller{dir: monitoringFiles, env: map[string]string{}}.bash(t, promtool(t)+" check rules --lint-fatal alerts.yml; "+promtool(t)+" test rules alerts_test.yml")
-	tests := string(read(t, monitoringFiles+"alerts_test.yml"))
-	for _, alert := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(string(read(t, monitoringFiles+"alerts.yml")), -1) {
-		if !strings.Contains(tests, `"`+alert[1]+`"`) {
-			t.Errorf("%s fires in no test", alert[1])
-		}
-	}
 }
 
 // TestMonitoring plays the manual's page with a real Prometheus, which then watches the cluster lose its quorum, and a node come back sealed.

@@ -367,6 +367,8 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="kmip-duplicate-names"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="aws-credentials-ending"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="aws-mac-keys-rotating"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="addresses-ending"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="issuers-same-subject"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="issuers-stopped"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="steps-stuck"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="renewals-blocked"}', values: 1+0x5}
@@ -419,6 +421,8 @@ tests:
           - {labels: '{alertname="ConclaveKmipDuplicateNames"}', value: 1}
           - {labels: '{alertname="ConclaveAwsCredentialsEnding"}', value: 1}
           - {labels: '{alertname="ConclaveAwsMacKeysRotating"}', value: 1}
+          - {labels: '{alertname="ConclaveAddressesEnding"}', value: 1}
+          - {labels: '{alertname="ConclaveIssuersSameSubject"}', value: 1}
           - {labels: '{alertname="ConclaveIssuersStopped"}', value: 1}
           - {labels: '{alertname="ConclaveStepsStuck"}', value: 1}
           - {labels: '{alertname="ConclaveRenewalsBlocked"}', value: 1}
