@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -74,6 +75,23 @@ func TestRefusals(t *testing.T) {
 	} {
 		if _, _, err := call(t, args...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", args, err, want)
+		}
+	}
+}
+
+func TestIdleTimeNeverMakesACostNegative(t *testing.T) {
+	for _, c := range []struct {
+		idle float64
+		want time.Duration
+		done bool
+	}{
+		{0.25, 250 * time.Millisecond, true},
+		{0.5, 500 * time.Millisecond, false},
+		{0.75, 500 * time.Millisecond, false},
+	} {
+		l := &load{wall: time.Second, cpu: 500 * time.Millisecond}
+		if done := l.discount(c.idle); done != c.done || l.cpu != c.want {
+			t.Errorf("idle share %v: %v is left, subtracted: %t; want %v, %t", c.idle, l.cpu, done, c.want, c.done)
 		}
 	}
 }

@@ -345,7 +345,9 @@ func (m *measurement) measure(ctx context.Context, loads []*load) (float64, erro
 		} else if len(l.processes) < len(nodes) { // it asks how busy one node is
 			continue
 		}
-		l.cpu -= time.Duration(idle.share() * float64(l.wall))
+		if !l.discount(idle.share()) {
+			m.say("warning: the CPU time of %q includes idle time, which was too uneven to subtract; use a longer --time", l.name)
+		}
 	}
 	return 1000 * atRest.share(), nil
 }
@@ -407,6 +409,17 @@ func (l *load) during(do func() error) error {
 
 // share of one processor that the processes used.
 func (l *load) share() float64 { return l.cpu.Seconds() / l.wall.Seconds() }
+
+// discount subtracts the share of a core that the processes use at rest, and reports whether it could. In a short run,
+// background work can fall into the rest and not into the load, and the difference would be a negative cost.
+func (l *load) discount(share float64) bool {
+	idle := time.Duration(share * float64(l.wall))
+	if idle >= l.cpu {
+		return false
+	}
+	l.cpu -= idle
+	return true
+}
 
 // cpuOf is the processor time that other processes have used.
 func cpuOf(processes []int) (sum time.Duration, err error) {
