@@ -108,7 +108,8 @@ func TestArchive(t *testing.T) {
 		t.Errorf("the archive begins with record %s", got)
 	}
 	uses := alone.ok(t, append(book.Args("usage list", here...), "--key", busy)...).out
-	if got := len(regexp.MustCompile(busy[:8]+`.* done`).FindAllString(uses, -1)); got < callers*each { // more if a call was made again
+	listed := regexp.MustCompile(busy[len(busy)-8:] + `.* done`)        // a narrow table keeps the end of an id
+	if got := len(listed.FindAllString(uses, -1)); got < callers*each { // more if a call was made again
 		t.Errorf("%d uses are listed: %.500s", got, uses)
 	}
 	verify, list := book.Args("log verify", here...), book.Args("log list", here...)
