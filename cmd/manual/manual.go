@@ -81,9 +81,10 @@ type writer struct {
 	first   string // before the first line,
 	rest    string // and before the others
 	code    bool
-	shell   bool   // the block is of commands
-	margin  string // of a block
-	section string // the last "##" heading
+	shell   bool     // the block is of commands
+	margin  string   // of a block
+	section string   // the last "##" heading
+	titles  []string // of the current table's columns
 }
 
 var (
@@ -110,6 +111,7 @@ func (w *writer) line(line string) {
 	case text == "":
 		w.flush()
 		w.out.WriteString("\n")
+		w.titles = nil
 	case heading.MatchString(line):
 		parts := heading.FindStringSubmatch(line)
 		if parts[1] == "##" {
@@ -121,12 +123,8 @@ func (w *writer) line(line string) {
 		}
 		w.out.WriteString(parts[2] + "\n" + strings.Repeat(under, utf8.RuneCountInString(parts[2])) + "\n")
 	case separator.MatchString(text):
-		w.words = nil // what the columns are called says nothing without them
 	case text[0] == '|':
-		w.flush()
-		what, rest, _ := strings.Cut(strings.Trim(text, "| "), "|")
-		w.first, w.rest = "  ", "      "
-		w.words = strings.Fields(strings.TrimSpace(what) + ": " + strings.ReplaceAll(rest, "|", ";"))
+		w.row(strings.Split(strings.Trim(text, "|"), "|"))
 	case item.MatchString(line):
 		w.flush()
 		parts := item.FindStringSubmatch(line)
@@ -135,6 +133,33 @@ func (w *writer) line(line string) {
 	default:
 		w.words = append(w.words, strings.Fields(text)...)
 	}
+}
+
+// row writes a row of a table as a list entry, because few tables fit a terminal. Two cells explain each other. With
+// more, each gets a line and the title of its column.
+func (w *writer) row(cells []string) {
+	w.flush()
+	switch {
+	case w.titles == nil:
+		w.titles = cells
+	case len(cells) == 2:
+		w.cell("  ", "      ", cells[0], cells[1])
+	default:
+		w.cell("  ", "    ", w.titles[0], cells[0])
+		for i := 1; i < min(len(cells), len(w.titles)); i++ {
+			if strings.TrimSpace(cells[i]) != "" {
+				w.cell("      ", "        ", w.titles[i], cells[i])
+			}
+		}
+	}
+}
+
+func (w *writer) cell(first, rest, title, text string) {
+	if title = strings.TrimSpace(title); title != "" {
+		text = title + ": " + text
+	}
+	w.first, w.rest, w.words = first, rest, strings.Fields(text)
+	w.flush()
 }
 
 // remark is what follows a command on its line.

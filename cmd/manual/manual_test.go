@@ -96,6 +96,38 @@ sleep).
 	}
 }
 
+func TestAWideTableNamesItsColumns(t *testing.T) {
+	p := Page{text: `| Keys | Memory | Disk |
+|---|---|---|
+| 125,000 | 286 MiB | about half a GiB or more |
+| 320,000 | | 1 GiB |
+
+| | Linux | macOS |
+|---|---|---|
+| Nodes | yes | no |
+
+| when | what |
+|---|---|
+| now | wait |
+`}
+	want := `  Keys: 125,000
+      Memory: 286 MiB
+      Disk: about half a GiB
+        or more
+  Keys: 320,000
+      Disk: 1 GiB
+
+  Nodes
+      Linux: yes
+      macOS: no
+
+  now: wait
+`
+	if got := p.Text(30); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
 func TestAPartIsATopicOfItsOwn(t *testing.T) {
 	const part = "## Free space\n<!-- topic: space -->\n\n[First](#stop), [then](#check).\n\n### Check\n\nx\n\n"
 	p := Page{Topic: "fix", Path: "operations/fix.md", text: "# Fix\n\n" + part + "## Stop\n"}
