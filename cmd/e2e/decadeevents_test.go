@@ -154,11 +154,9 @@ func (d *decade) runRestoreGuide(collected string) {
 	runbook.Command("backup verify")
 	restore, _, _ := strings.Cut(runbook.Line(), " --datacenter")
 	restore += productionFlags
-	for _, n := range d.nodes {
-		restore += " --log " + filepath.Join(collected, n.id)
-	}
 	d.tally.typed(restoring, 1)
-	d.desk.runs(manualtest.Split(restore, "sudo -u conclave ", "", "nightly.backup", backup, "/var/tmp/recovery", guide)...)
+	d.desk.runs(manualtest.Split(restore,
+		"sudo -u conclave ", "", "nightly.backup", backup, "collected", collected, "/var/tmp/recovery", guide)...)
 	words := wordsIn(d.t, d.desk.sees("needs 2 of"))
 
 	takePart := "ceremony recover " + filepath.Join(guide, "request.txt")

@@ -142,7 +142,8 @@ func TestAllIsLost(t *testing.T) {
 	}
 
 	backup := filepath.Join(c.admin.dir, "nightly.backup")
-	g := c.guided(t, manualtest.Open(t, "cluster-lost.md"), "nightly.backup", backup, "collected/", kept)
+	collected := collectBackups(t, c.admin.dir, "nightly.backup", "nightly.restrictions")
+	g := c.guided(t, manualtest.Open(t, "cluster-lost.md"), "nightly.backup", backup, "collected", collected)
 	c.admin.ok(t, g.by("operator", g.line("conclave backup verify"))...)
 	first, flags := c.bareMachine(t, "m1")
 	g.command = append(g.by("operator", onBareMachine(g.line("conclave restore"), first)), flags...)
@@ -272,4 +273,21 @@ func (c *ownCluster) both(t *testing.T, args []string, more ...string) {
 		}
 		c.admin.ok(t, append(own, more...)...)
 	}
+}
+
+// collectBackups returns a directory with a backup directory for each node, which has the named files of dir.
+func collectBackups(t *testing.T, dir string, names ...string) string {
+	t.Helper()
+	collected := t.TempDir()
+	for _, node := range []string{"m1", "m2", "m3"} {
+		if err := os.Mkdir(filepath.Join(collected, node), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range names {
+			if err := os.Link(filepath.Join(dir, name), filepath.Join(collected, node, name)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	return collected
 }
