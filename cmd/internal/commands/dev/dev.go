@@ -194,8 +194,8 @@ func (d *dev) run(ctx context.Context) error {
 func (d *dev) announce() {
 	d.say("this cluster's secrets (PINs, custodian identities, client keys) are stored unencrypted in %s", d.secrets())
 	d.say("administrator:  . %s", suggest.POSIX.Quote(filepath.Join(d.dir, "env.sh")))
-	d.say("user %q:    . %s   (may use keys with --label users=%s)", userName,
-		suggest.POSIX.Quote(filepath.Join(d.dir, "user.env.sh")), userName)
+	d.say("user %q:    . %s   (give it a key with: %s)", userName,
+		suggest.POSIX.Quote(filepath.Join(d.dir, "user.env.sh")), suggest.Command("conclave grant %s user KEY", userName))
 	_, port, _ := net.SplitHostPort(d.places[0].API)
 	d.say("console:  https://localhost:%s%s   (or, with nothing to set up in the browser: conclave console)", port, console.Prefix)
 	d.say("stop with Ctrl-C; the same command starts the same cluster again")

@@ -25,7 +25,7 @@ release.
 A threshold of custodians must sign the request and give their shares. The former data directory is not modified.
 
   conclave migrate --from old/n1.yaml --config n1.yaml --out request.txt
-  conclave custodian answer request.txt --identity alice.key --out alice.answer    # each custodian, anywhere
+  conclave custodian answer request.txt --identity alice.identity --out alice.answer  # each custodian, anywhere
   conclave migrate --from old/n1.yaml --config n1.yaml --answer alice.answer --answer bob.answer
   conclave server --config n1.yaml
 

@@ -33,7 +33,7 @@ To take only a wallet's private key from a backup, use conclave wallet recover.
 Without --guide, it does one step and lists the next ones:
 
   conclave recover --config n1.yaml --reason "n2 and n3 burnt" --out request.txt
-  conclave custodian answer request.txt --identity alice.key --out alice.answer       # each custodian, anywhere
+  conclave custodian answer request.txt --identity alice.identity --out alice.answer  # each custodian, anywhere
   conclave recover --config n1.yaml --answer alice.answer --answer bob.answer
   conclave server --config n1.yaml
 

@@ -40,7 +40,7 @@ key from a backup, use conclave wallet recover. To bring back a KMIP object in a
 Without --guide, it does one step and lists the next ones:
 
   conclave restore nightly.backup --config n1.yaml --reason "the datacentre burnt" --out request.txt
-  conclave custodian answer request.txt --identity alice.key --out alice.answer       # each custodian, anywhere
+  conclave custodian answer request.txt --identity alice.identity --out alice.answer  # each custodian, anywhere
   conclave restore nightly.backup --config n1.yaml --answer alice.answer --answer bob.answer
   conclave server --config n1.yaml
 

@@ -33,7 +33,7 @@ func recoverCommand(e *cli.Env) *cobra.Command {
 no cluster, only a backup and the answers of a threshold of custodians:
 
   conclave wallet recover monday.backup treasury/hot --config spare.yaml --reason "the cluster is lost" --out request.txt
-  conclave custodian answer request.txt --identity alice.key --out alice.answer       # each custodian, anywhere
+  conclave custodian answer request.txt --identity alice.identity --out alice.answer  # each custodian, anywhere
   conclave wallet recover monday.backup treasury/hot --config spare.yaml --answer alice.answer --answer bob.answer --out keys.json
 
 The file is not encrypted, and no rule or limit binds anyone who has it. To bring back the whole cluster instead, use conclave recover
