@@ -33,6 +33,27 @@ func standings(t *testing.T, c *vaulttest.Cluster, at fsm.NodeID) map[fsm.NodeID
 	return all
 }
 
+// settledStatus asks a node for the status until n1 reports no error. On a busy machine, a comparison of the clocks can
+// time out, and the leader says so until its next one.
+func settledStatus(t *testing.T, c *vaulttest.Cluster, at fsm.NodeID) members.Status {
+	t.Helper()
+	deadline := time.After(30 * time.Second)
+	for {
+		st, err := c.Node(at).Members.Status(t.Context(), c.Admin)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if st.Nodes[0].Error == "" {
+			return st
+		}
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-deadline:
+			t.Fatalf("n1 still reports: %s", st.Nodes[0].Error)
+		}
+	}
+}
+
 // TestOrdersAboutNodes are in force when they are answered.
 func TestOrdersAboutNodes(t *testing.T) {
 	c := vaulttest.Start(t, "n1", "n2", "n3")
@@ -84,9 +105,9 @@ func TestWhatIsNoOrder(t *testing.T) {
 func TestStatusNamesWhoIsSilent(t *testing.T) {
 	c := vaulttest.Start(t, "n1", "n2", "n3")
 	c.Down("n3")
-	st, err := c.Node("n2").Members.Status(t.Context(), c.Admin)
-	if err != nil || len(st.Nodes) != 3 || st.Leader != "n1" || st.Node != "n2" {
-		t.Fatalf("%+v, %v", st, err)
+	st := settledStatus(t, c, "n2")
+	if len(st.Nodes) != 3 || st.Leader != "n1" || st.Node != "n2" {
+		t.Fatalf("%+v", st)
 	}
 	for i, want := range [][2]string{{"leader", "serving"}, {"follower", "serving"}, {"unreachable", "unreachable"}} {
 		if n := st.Nodes[i]; n.Role != want[0] || n.Sealed != (n.ID == "n3") || (n.Error != "") != (n.ID == "n3") || n.Standing != want[1] {
@@ -96,7 +117,7 @@ func TestStatusNamesWhoIsSilent(t *testing.T) {
 	if a, b := st.Nodes[0], st.Nodes[1]; a.Digest != b.Digest || a.Digest == "" {
 		t.Errorf("digests %q and %q", a.Digest, b.Digest)
 	}
-	st, err = c.Node("n2").Members.StatusFor(t.Context(), c.Admin, members.StatusQuery{SkipDigests: true})
+	st, err := c.Node("n2").Members.StatusFor(t.Context(), c.Admin, members.StatusQuery{SkipDigests: true})
 	if err != nil || st.Nodes[0].Role != "leader" || st.Nodes[0].Digest != "" || st.Nodes[1].Digest != "" {
 		t.Errorf("without digests: %+v, %v", st.Nodes, err)
 	}
@@ -131,16 +152,8 @@ func TestWhoeverLeavesIsOutAtOnce(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := start(t, "n1", "n2", "n3")
 			n1, n3 := c.Node("n1"), c.Node("n3")
-			n1Says := func() string { // to n3
-				t.Helper()
-				st, err := n3.Members.Status(t.Context(), c.Admin)
-				if err != nil {
-					t.Fatal(err)
-				}
-				return st.Nodes[0].Role + st.Nodes[0].Error
-			}
-			if says := n1Says(); says != "leader" {
-				t.Errorf("a member is told %q", says)
+			if role := settledStatus(t, c, "n3").Nodes[0].Role; role != "leader" {
+				t.Errorf("a member is told %q", role)
 			}
 			c.Freeze("n2")
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
