@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,7 +27,7 @@ type indexed struct {
 	*Log
 	t      *testing.T
 	config Config
-	step   time.Duration // of the wall clock
+	step   atomic.Int64 // of the wall clock, in nanoseconds; the log's goroutine reads it
 	stop   func()
 
 	records   map[uint64]Entry // by a full scan, including files that have left
@@ -37,7 +38,8 @@ func newIndexed(t *testing.T) *indexed {
 	n := &indexed{t: t, records: map[uint64]Entry{}}
 	n.config = Config{
 		Dir: t.TempDir(), Key: datakey.New([datakey.Size]byte{7}), Node: "n1", Logger: slog.New(slog.DiscardHandler), SegmentBytes: 16 << 10,
-		Now: func() time.Time { return time.Now().Add(n.step).UTC() }, Sync: func(*os.File) error { return nil },
+		Now:  func() time.Time { return time.Now().Add(time.Duration(n.step.Load())).UTC() },
+		Sync: func(*os.File) error { return nil },
 	}
 	n.start(true)
 	t.Cleanup(func() { n.stop() })
@@ -242,9 +244,11 @@ func TestTheSummaryAgreesWithAFullScan(t *testing.T) {
 				case 0:
 					n.crash()
 				case 1:
-					if n.step += time.Hour << r.IntN(14); backwards {
-						n.step -= time.Hour << r.IntN(14)
+					step := time.Hour << r.IntN(14)
+					if backwards {
+						step -= time.Hour << r.IntN(14)
 					}
+					n.step.Add(int64(step))
 				case 2:
 					n.archive()
 				case 3: // a full log

@@ -72,7 +72,7 @@ func TestASearchAmongManyKeysFindsEveryKindOfRecord(t *testing.T) {
 		} {
 			n.crowd(2 * spanRecords)
 			n.pass(2 * saveEvery) // the span is saved before it has the record
-			n.step -= 3 * saveEvery
+			n.step.Add(int64(-3 * saveEvery))
 			e.Time = n.Now()
 			e.Action = "key.decrypt"
 			_, err := n.Append(t.Context(), &e)
