@@ -24,7 +24,7 @@ func New() *Machine {
 
 // Continue returns a machine that goes on from a state.
 func Continue(s *State) *Machine {
-	m := &Machine{work: s.copy()}
+	m := &Machine{work: s.copyPublished()}
 	m.Publish()
 	return m
 }
@@ -115,10 +115,7 @@ func (s *State) Preview(e Entry) (r Result, logged bool) {
 
 // scratch prepares an entry for a copy of a published state.
 func (s *State) scratch(e Entry) *execution {
-	s.copying.Lock()
-	next := s.copy()
-	s.copying.Unlock()
-	return next.prepareNext(e)
+	return s.copyPublished().prepareNext(e)
 }
 
 // prepareNext prepares an entry at the next index of a state that only the caller uses.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 )
@@ -55,6 +56,25 @@ func TestEveryRehearsedCreationRunsToItsEnd(t *testing.T) {
 			state.Rehearse(step.entry)
 		}()
 	}
+}
+
+// The race detector judges this test, because a copy writes to the trees of its original.
+func TestAPublishedStateIsCopiedConcurrently(t *testing.T) {
+	s := cluster(t, true)
+	state, entry := s.m.Publish(), s.creationEntry("k")
+	var callers sync.WaitGroup
+	for _, copied := range []func() bool{
+		func() bool { return fsm.Continue(state).Applied() == state.Applied() },
+		func() bool { return state.At(state.Time().Add(time.Hour)).Applied() == state.Applied() },
+		func() bool { _, logged := state.Preview(entry); return logged },
+	} {
+		callers.Go(func() {
+			if !copied() {
+				t.Error("a copy does not continue its original")
+			}
+		})
+	}
+	callers.Wait()
 }
 
 func TestConcurrentRehearsalsAreBoundedAndChangeNothing(t *testing.T) {

@@ -111,9 +111,7 @@ func (s *State) slideTo(t Time) {
 
 // At returns the state as it will be at a time if no entry comes before. It is for questions about wallets, whose windows slide.
 func (s *State) At(t Time) *State {
-	s.copying.Lock()
-	next := s.copy()
-	s.copying.Unlock()
+	next := s.copyPublished()
 	next.advance(t)
 	next.slide()
 	return next

@@ -98,7 +98,7 @@ type State struct {
 	sampled    bool                        // see Rehearse
 	rehearsed  atomic.Pointer[State]       // see rehearseCreation
 	digestOnce sync.Once
-	copying    sync.Mutex // of Preview: copying marks both trees
+	copying    sync.Mutex // see copyPublished
 	digest     [32]byte
 }
 
@@ -187,6 +187,13 @@ func (s *State) copy() *State {
 		k.copy(s, c)
 	}
 	return c
+}
+
+// copyPublished copies a state that other goroutines may copy too. A copy writes a mark to the trees of its original.
+func (s *State) copyPublished() *State {
+	s.copying.Lock()
+	defer s.copying.Unlock()
+	return s.copy()
 }
 
 // Applied is the index of the last entry that the state reflects.
