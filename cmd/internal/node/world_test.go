@@ -233,7 +233,8 @@ func (w *world) startOn(id fsm.NodeID, host *clustertest.Host) *process {
 
 // launch is the node's Run, up to where it serves.
 func (w *world) launch(id fsm.NodeID, host *clustertest.Host) (_ *process, err error) {
-	n := &node{cfg: w.config(id), version: version.String(), log: logger().With("node", string(id)), fatal: make(chan error, 1)}
+	n := &node{cfg: w.config(id), version: version.String(), plain: logger(), fatal: make(chan error, 1)}
+	n.log = n.plain.With("node", string(id))
 	p := &process{node: n, id: id, host: host, ended: make(chan struct{}), slots: make(chan struct{}, 32)}
 	defer func() {
 		if err != nil && n.cluster != nil {
