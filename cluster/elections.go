@@ -84,6 +84,27 @@ func (n *Node) electionTimeout() time.Duration {
 	return lengthen(n.timers().Election, e.failed, max(n.parts.fsync(), n.quorumFsync(lost)))
 }
 
+// electionTimer follows raft's timer, which keeps the timeout that it was started with. After a split vote, healthy
+// nodes would otherwise wait up to two minutes because of a disk that they have since found they do not need.
+type electionTimer struct {
+	longest time.Duration // the longest timeout that the timer may be running with
+	term    uint64        // in which it was last restarted
+}
+
+// restarts takes in the present timeout, and reports whether the timer must start again with it. That is so when the
+// usual timeout returns, or once in a term when the timeout has halved. If every fall counted, disks of varying speed
+// could keep the timer from ever expiring.
+func (t *electionTimer) restarts(timeout, usual time.Duration, term uint64) bool {
+	t.longest = max(t.longest, timeout)
+	returned := timeout == usual && t.longest > usual
+	halved := timeout <= t.longest/2 && term > t.term
+	if !returned && !halved {
+		return false
+	}
+	t.longest, t.term = timeout, term
+	return true
+}
+
 // disturbs reports whether a request is a pre-vote that would end a slow election before its time. While the votes are
 // being written, the voters' own timers run out, and raft would let each of them split the vote or start another term.
 // The candidate itself may start again once, because it may not have known how slow the disks are.

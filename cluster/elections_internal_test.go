@@ -27,3 +27,27 @@ func TestFailedElectionsAreForgotten(t *testing.T) {
 		}
 	}
 }
+
+func TestTheElectionTimerRestartsRarely(t *testing.T) {
+	var timer electionTimer
+	for i, step := range []struct {
+		term    uint64
+		seconds time.Duration
+		want    bool
+	}{
+		{1, 1, false},
+		{1, 60, false},
+		{2, 40, false},
+		{2, 30, true},  // halved, in two steps
+		{2, 60, false}, // the disks vary
+		{2, 20, false},
+		{3, 20, true}, // the next election may have begun with the minute
+		{3, 2, false},
+		{3, 1, true},
+		{4, 1, false},
+	} {
+		if got := timer.restarts(step.seconds*time.Second, time.Second, step.term); got != step.want {
+			t.Errorf("step %d, %d s in term %d: restart %t, want %t", i, step.seconds, step.term, got, step.want)
+		}
+	}
+}

@@ -63,3 +63,6 @@ func (n *Node) RaftConns() int { return len(n.port.raftConns()) }
 
 // TransferTo hands the leadership to a voter.
 func (n *Node) TransferTo(ctx context.Context, id NodeID) error { return n.transferTo(ctx, id) }
+
+// Campaign starts an election without a pre-vote.
+func (n *Node) Campaign(ctx context.Context) { n.campaign(ctx) }

@@ -39,7 +39,9 @@ type Node struct {
 	logs      raft.LogStore
 	behind    atomic.Bool // the storage lacks something that raft had acknowledged
 	distant   atomic.Bool // the round trips call for WAN()
-	fitting   sync.Mutex  // held while raft's timers are reloaded
+
+	fitting       sync.Mutex    // held while raft's timers are reloaded
+	electionTimer electionTimer // guarded by fitting
 
 	raft     atomic.Pointer[raft.Raft]
 	stream   atomic.Pointer[raftStream]

@@ -120,6 +120,28 @@ func TestFailedElectionsLengthenTheTimeoutForAWhile(t *testing.T) {
 	})
 }
 
+// An election that begins beside a stalled disk gets a minute, in case the majority needs that disk. Here it does not.
+func TestASplitVoteWaitsForNoDiskOfAMinority(t *testing.T) {
+	for _, fsyncs := range [][]int{{5000, 0, 0}, {5000, 80, 80}} {
+		t.Run(fmt.Sprint(fsyncs, " ms"), func(t *testing.T) {
+			inWorld(t, func(t *testing.T, w *world) {
+				term := w.form(3).Term()
+				defer w.fsyncsTake(fsyncs...)()
+				candidates := []*process{w.nodes["n2"], w.nodes["n3"]}
+				w.within(15*time.Second, "the longest timeout", func() bool {
+					return candidates[0].ElectionTimeout() == time.Minute && candidates[1].ElectionTimeout() == time.Minute
+				})
+				for _, p := range candidates {
+					p.Campaign(t.Context())
+				}
+				if leader := w.servedAfter(term, 15*time.Second, "n2", "n3"); leader.Term() < term+2 {
+					t.Error("the vote was not split")
+				}
+			})
+		})
+	}
+}
+
 // Otherwise the first election after a long outage would be a slow one.
 func TestAMissingMajorityLengthensNoTimeout(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {

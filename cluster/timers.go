@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/conclave-vault/conclave/cluster/lease"
 )
 
@@ -123,11 +125,7 @@ func (n *Node) raftTimers() Timers {
 		// Raft cannot reload this one, and it must not exceed any Heartbeat. Across sites, heartbeats.go makes up the difference.
 		t.LeaderLease = LAN().Heartbeat
 	}
-	if longer := n.electionTimeout(); longer > t.Election {
-		// Heartbeats wait for no disk. But raft restarts a running election timer only when Heartbeat falls, and must do
-		// so when the usual timeout returns.
-		t.Election, t.Heartbeat = longer, t.Heartbeat+time.Nanosecond
-	}
+	t.Election = max(t.Election, n.electionTimeout()) // heartbeats wait for no disk
 	switch {
 	case n.behind.Load():
 		t.Heartbeat, t.Election = never, never
@@ -156,12 +154,24 @@ func (n *Node) fitTimers() error {
 	if err != nil {
 		return err
 	}
-	want, have := n.raftTimers(), r.ReloadableConfig()
-	if have.HeartbeatTimeout == want.Heartbeat && have.ElectionTimeout == want.Election {
+	want := n.raftTimers()
+	if n.electionTimer.restarts(want.Election, n.timers().Election, n.term()) {
+		// Raft restarts a running election timer only when Heartbeat falls.
+		above := want.Heartbeat + time.Nanosecond
+		if err := reloadTimers(r, above, max(above, want.Election)); err != nil {
+			return err
+		}
+	}
+	return reloadTimers(r, want.Heartbeat, want.Election)
+}
+
+func reloadTimers(r *raft.Raft, heartbeat, election time.Duration) error {
+	config := r.ReloadableConfig()
+	if config.HeartbeatTimeout == heartbeat && config.ElectionTimeout == election {
 		return nil
 	}
-	have.HeartbeatTimeout, have.ElectionTimeout = want.Heartbeat, want.Election
-	if err := r.ReloadConfig(have); err != nil {
+	config.HeartbeatTimeout, config.ElectionTimeout = heartbeat, election
+	if err := r.ReloadConfig(config); err != nil {
 		return fmt.Errorf("raft's timers: %w", err)
 	}
 	return nil
