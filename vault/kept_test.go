@@ -126,6 +126,13 @@ func TestALateReadKeepsAVersionAndWarns(t *testing.T) {
 		if sent == "" || strings.Contains(sent, "app") || strings.Contains(sent, "k version") {
 			a.t.Errorf("receivers are told %q", sent)
 		}
+		// Another node has raised the alert, and the one that is called has not checked yet, or has just restarted.
+		for _, own := range [][]alert.Alert{nil, {{Name: "versions-kept", What: sent}}} {
+			merged := alert.ForCaller(a.state(), a.Admin, []alert.Alert{{Name: "versions-kept", What: sent}}, own)
+			if got := merged[0].What; got != sent+" (k version 1 read after its data lifetime by app)" {
+				a.t.Errorf("with %v raised here, an administrator is told %q", own, got)
+			}
+		}
 		if out := a.signOff(); len(out.Versions) != 0 || len(out.Skipped) != 1 || out.Skipped[0].Cause != fsm.KeptRead {
 			a.t.Errorf("a range: %+v", out)
 		}

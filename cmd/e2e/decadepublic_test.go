@@ -10,7 +10,7 @@ import (
 	"encoding/asn1"
 	"encoding/pem"
 	"fmt"
-	"strings"
+	"slices"
 
 	"github.com/decred/dcrd/dcrec/secp256k1/v4"
 	"github.com/decred/dcrd/dcrec/secp256k1/v4/ecdsa"
@@ -97,9 +97,8 @@ func (d *decade) addPinned(name string) {
 
 // keepKeyPair follows "Keys that others have pinned". Without the alert, the key is rotated and its verifier fails.
 func (d *decade) keepKeyPair(a shownAlert) {
-	if !strings.Contains(a.What, misplacedKey) {
+	if !slices.ContainsFunc(d.lists(pinning, a.Next), func(key listedItem) bool { return key.Name == misplacedKey }) {
 		return // the alert then lasts, and counts as a harm
 	}
 	d.types(pinning, "key set-class "+misplacedKey+" pinned --reason pinned")
-	d.types(pinning, "key show "+misplacedKey)
 }

@@ -26,11 +26,23 @@ func ForCaller(s *fsm.State, who policy.Principal, merged, own []Alert) []Alert 
 		return merged
 	}
 	for i, a := range merged {
-		if at := index(own, a.Name); at >= 0 && own[at].entries != nil {
-			merged[i].What += a.Rule().keyNames(own[at].entries.all)
-		}
+		r := a.Rule()
+		merged[i].What += r.keyNames(r.entriesHere(s, own))
 	}
 	return merged
+}
+
+// entriesHere returns what this node has found for a rule. Another node can raise the alert up to a minute earlier. A rule
+// with labels is then evaluated at once, because no other command lists them. The others can take seconds, and their advice
+// leads to the keys.
+func (r Rule) entriesHere(s *fsm.State, own []Alert) []calendar.Entry {
+	if at := index(own, r.Name); at >= 0 && own[at].entries != nil {
+		return own[at].entries.all
+	}
+	if r.label != nil {
+		return r.find(Facts{State: s, Now: s.Time()})
+	}
+	return nil
 }
 
 // ForTeam evaluates what ForCaller adds for a folder's officer, without a node's waiting times.
