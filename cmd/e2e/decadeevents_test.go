@@ -66,11 +66,10 @@ func (d *decade) savePINAndLogKey(why chore, n *member) {
 	d.onNode(why, n, d.taken["tar -c"], "")
 }
 
-// replaceNode follows the runbook "Replace a machine".
-func (d *decade) replaceNode(n *member, dead bool) {
-	d.tally.log(fmt.Sprintf("replacing %s (dead: %t)", n.id, dead))
+// awaitErasures waits for what a real cluster would have finished minutes after each destruction, and not at the end of a step.
+func (d *decade) awaitErasures() {
 	var stepped time.Time
-	eventually(d.t, harness.Patience, "the nodes have confirmed this step's erasures", func() error { // or the removal is refused
+	eventually(d.t, harness.Patience, "the nodes have confirmed this step's erasures", func() error {
 		var erasing struct{ Items []listedItem }
 		d.admin.document(d.t, &erasing, "key", "list", "--state", "destroying", "--limit", "1")
 		if len(erasing.Items) > 0 {
@@ -82,6 +81,12 @@ func (d *decade) replaceNode(n *member, dead bool) {
 		}
 		return nil
 	})
+}
+
+// replaceNode follows the runbook "Replace a machine".
+func (d *decade) replaceNode(n *member, dead bool) {
+	d.tally.log(fmt.Sprintf("replacing %s (dead: %t)", n.id, dead))
+	d.awaitErasures() // or the removal is refused
 	if dead {
 		d.servers[n.id].Kill()
 	}

@@ -109,6 +109,7 @@ func (f *forgottenCopy) discard() {
 	f.tally.outcome(f.key.name, f.readAtLast(owner))
 	f.desk.must(owner.Close())
 	f.pass(time.Hour)
+	f.awaitErasures() // or the erasure of another version changes the key, which closes the request
 	f.types(finishingKept, "key sign-off --version 1 --reason discarded "+f.key.name)
 	f.key.finished[f.key.needed] = f.clock.Now()
 	f.key.needed = 0
