@@ -55,6 +55,7 @@ func TestCommonQuestionsFindTheirSections(t *testing.T) {
 		"backups to S3":               "backup-s3",
 		"proxy":                       "proxies",
 		"does IPv6 work":              "ipv6",
+		"renew tls certificate":       "questions/how-do-i-renew-a-tls-certificate",
 	} {
 		found := Search(query, 3)
 		if !slices.ContainsFunc(found, func(m Match) bool { return m.Name == want }) {
