@@ -136,6 +136,34 @@ func TestNamedPartsRunWhateverHappenedBefore(t *testing.T) {
 	s.runs(t, "rm -rf .git ../program.sh; "+runner, "program exit 0")
 }
 
+func TestTheLastLinesNameTheFailedTests(t *testing.T) {
+	s := slowSandbox(t)
+	s.add(t, "lib/lib_test.go", `import "testing"
+		func TestSound(*testing.T) {}
+		func TestFaulty(t *testing.T) { t.Run("case", func(t *testing.T) { t.Fail() }) }`)
+	s.add(t, "protocol/server_test.go", `package protocol
+		import ("testing"; "time")
+		func TestHangs(*testing.T) { time.Sleep(time.Hour) }`)
+	s.add(t, "program/main_test.go", "package main\nvar _ int = true\n")
+	s.commit(t)
+	cache := strings.TrimSpace(s.bash(t, "go env GOCACHE")) // the sandbox's own is empty
+	s.add(t, "../suite.sh", "export GOCACHE='"+cache+"'; go test -vet=off ./lib ./program || go test -vet=off -timeout 2s ./protocol")
+	s.add(t, "../product.sh", "echo the server did not start; false")
+	const failures = `
+== failed
+suite: example.com/m/lib TestFaulty
+suite: example.com/m/lib TestFaulty/case
+suite: example.com/m/program \[build failed\]
+suite: example.com/m/protocol TestHangs \(timed out\)
+product: the server did not start
+`
+	outputHas(t, s.runs(t, runner+"suite program product", "suite program product exit 1"), failures+`To repeat[^\n]*\n$`)
+	outputHas(t, s.runs(t, runner+"all", "suite product exit 1"), failures+`$`)
+	if out := s.runs(t, runner+"program", "program exit 0"); strings.Contains(out, "failed") {
+		t.Errorf("a run that passed says:\n%s", out)
+	}
+}
+
 func TestANamedPartCountsIfItTestedTheCommit(t *testing.T) {
 	s := slowSandbox(t)
 	s.bash(t, runner+"program")

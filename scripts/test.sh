@@ -30,7 +30,7 @@ done
 [[ $seed =~ ^[1-9][0-9]{0,17}$ ]] || refuse "the seed must be a positive number of at most 18 digits, not '$seed'"
 
 case ${asked[*]:-} in
-  all) run_all; report; exit ;;
+  all) run_all; trap 'show_failures; rm -rf "$work"' EXIT; report; exit ;;
   report) report; exit ;;
   parts) for name in "${every[@]}"; do printf '%-15s  %s\n' "$name" "${what[$name]}"; done; exit ;;
 esac

@@ -47,7 +47,31 @@ run() {
   took=$((SECONDS - start))
   wait $! || true
   printf '%-15s %5d s  %s\n' "$1" $took $result | tee -a "$work/times"
+  [ $result != FAILED ] || failed_tests "$out" | sed "s/^/$1: /" >>"$work/failures"
 }
+
+# failed_tests FILE prints the package and the name of each test that failed in the output of go test. A timeout, a panic outside a
+# test and a build error have no line "--- FAIL", so the package's own line stands in. Without any, it prints the output's last line.
+failed_tests() {
+  awk '
+    function note(name) { if (name != "" && !(name in seen)) { seen[name]; names[count++] = name } }
+    function flush(package,    i) {
+      for (i = 0; i < count; i++) print package names[i]
+      found += count; count = 0; split("", seen)
+    }
+    NF { last = $0 }
+    /^ *--- FAIL: / { note($3) }
+    running && /^\t\t/ { note($1 " (timed out)"); next }
+    { running = /^\trunning tests:/ }
+    /^FAIL\t/ {
+      if (count == 0) note($3 ~ /^\[/ ? $3 " " $4 : "(outside its tests)")
+      flush($2 " ")
+    }
+    END { flush(""); if (!found) print last }' "$1"
+}
+
+# show_failures ends a run, because a failure is hard to find in the output above it.
+show_failures() { [ ! -s "$work/failures" ] || { printf '\n== failed\n'; cat "$work/failures"; }; }
 
 # how_to_repeat SEED PART…
 how_to_repeat() { echo "To repeat what failed: ./scripts/test.sh --seed $*"; }
@@ -62,5 +86,6 @@ run_parts() {
   done
   printf '\n== time\n'
   printf '%-15s %5d s\n' together $SECONDS | cat "$work/times" -
+  show_failures
   [ ${#failed[@]} -eq 0 ] || { how_to_repeat "$seed" "${failed[@]}"; return 1; }
 }
