@@ -10,6 +10,8 @@
 //	ignoring the field would do harm             Feature.InForce, before you send the request
 //	the caller can do without it                 Feature.Everywhere or Feature.KnownTo, to choose a fallback
 //
+// Release 1.0 has the level of 0.7, so no level puts its features in force, and Explain does not apply to them.
+//
 // A row of the table never stops a request. A suspension or a revocation must reach an older node even if that node ignores a part
 // of it, and asking for the node's release first would add a round trip to key operations.
 package since

@@ -64,7 +64,7 @@ func (f Feature) NeedsLevel(what string, s *vaultpb.StatusReply) error {
 // CheckLevel fails if the cluster is known to be below f's level. It only explains: the cluster decides.
 func (f Feature) CheckLevel(ctx context.Context, c Cluster, what string) error {
 	s := Status(ctx, c)
-	if s.GetFeatureLevel() == 0 || f.InForce(s) {
+	if level := s.GetFeatureLevel(); level == 0 || level >= f.Level() {
 		return nil
 	}
 	return f.NeedsLevel(what, s)

@@ -2,6 +2,7 @@ package since
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -22,10 +23,26 @@ func (f Feature) Release() string { return releases[f.index()].number }
 func (f Feature) Level() uint32 { return releases[f.index()].level }
 
 // KnownTo reports whether a node has f. It judges by the level that the node understands, because not every release reports its number.
-func (f Feature) KnownTo(n *vaultpb.NodeStatus) bool { return n.GetUnderstands() >= f.Level() }
+// Only the number tells releases of the same level apart, and all of those report it.
+func (f Feature) KnownTo(n *vaultpb.NodeStatus) bool {
+	runs := func(r release) bool { return r.level == f.Level() && r.isVersion(n.GetVersion()) }
+	return n.GetUnderstands() >= f.Level() && !slices.ContainsFunc(releases[:f.index()], runs)
+}
 
-// InForce reports whether the cluster has reached f's level, after which no older node can be a member. It is false for a nil status.
-func (f Feature) InForce(s *vaultpb.StatusReply) bool { return s.GetFeatureLevel() >= f.Level() }
+// isVersion reports whether a node's version, such as "0.7-dev" or "1.0.2", belongs to the release.
+func (r release) isVersion(version string) bool {
+	rest, found := strings.CutPrefix(version, r.number)
+	return found && (rest == "" || rest[0] == '.' || rest[0] == '-')
+}
+
+// InForce reports whether the cluster has reached a level at which no older node can be a member. It is false for a nil status.
+// If the previous release has f's level too, that takes a later level, because the cluster can still be rolled back.
+func (f Feature) InForce(s *vaultpb.StatusReply) bool {
+	if i := f.index(); i > 0 {
+		return s.GetFeatureLevel() > releases[i-1].level
+	}
+	return s.GetFeatureLevel() >= f.Level()
+}
 
 // Everywhere reports whether the status shows that every node has f. The status may come from another node than the answer in
 // question did, so a single node's release would prove nothing.

@@ -100,4 +100,5 @@ var releases = []release{
 		// Replies and values
 		RevokedAuthority, SelfSignature, EitherRight, StorageChecks,
 	}},
+	{"1.0", 6, nil},
 }
