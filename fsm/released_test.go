@@ -39,6 +39,8 @@ func checkCorpusIsComplete(t *testing.T, all []transition, level uint32) {
 	for d := range fsm.Deeds() {
 		succeeded, occurs := succeeds[d.Action]
 		onlyRefused := level == 1 && d.Action == fsm.ActionOf(fsm.RaiseFeatureLevel{}) // that release knew no level to raise to
+		// This command is never an entry of its own. The revocation that causes it is in the corpus.
+		onlyRefused = onlyRefused || d.Action == fsm.ActionOf(fsm.StopIssuing{})
 		if d.Writes() && d.Level() <= level && (!occurs || !succeeded && !onlyRefused) {
 			t.Errorf("the corpus has no successful entry of %s", d.Action)
 		}

@@ -14,7 +14,7 @@ func TestEveryReleasedTopicOpens(t *testing.T) {
 		t.Skip("slow")
 	}
 	underlinedTitle := regexp.MustCompile(`^.+\n[=-]+\n`)
-	for _, name := range readList(t, "testdata/topics-0.6.txt") {
+	for _, name := range append(readList(t, "testdata/topics-0.6.txt"), readList(t, "testdata/topics-0.7.txt")...) {
 		got := ask(t, nil, "help "+name)
 		isList := name == "commands" || name == "topics" || name == "options"
 		if got.code != 0 || got.stderr != "" || underlinedTitle.MatchString(got.stdout) == isList {

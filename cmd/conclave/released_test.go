@@ -140,6 +140,9 @@ func dataDirectoryServes(s *shell, release releases.Release) {
 	}
 	s.serve()
 	s.prints("log verify --from log/later.checkpoint -o json", `"ok":true`)
+	if release.Level >= 6 {
+		s.level6Works()
+	}
 	if release.Level >= 5 {
 		s.signOffsStand()
 		s.prints("key dependants inherited --field items.0.callers.0.count", "1") // only the removed node's summary has it
@@ -176,8 +179,12 @@ func backupRestores(s *shell, release releases.Release) {
 	s.run("restore cluster.backup --config n1.yaml --answer alice.answer --answer bob.answer")
 	s.serve()
 	s.keysWork()
+	if release.Level >= 6 {
+		s.wantRestoredSetting("webhooks[chat].proxy", `"http://127.0.0.1:27445"`)
+		s.level6Works()
+	}
 	if release.Level >= 5 {
-		s.settingsAreRestored()
+		s.wantRestoredSetting("archive.every", "30s")
 		s.level5Works()
 	}
 	if release.Level >= 4 {

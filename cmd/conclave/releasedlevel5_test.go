@@ -28,7 +28,7 @@ func (s *shell) level5Works() {
 	for what, kept := range map[string]bool{
 		"the sign-off":                      first("life/signed-off").SignedOff(),
 		"the condition of the destruction":  first("life/retired").DestroyIfFinished,
-		"the cancellation of a destruction": first("life/spared").Spared,
+		"the cancellation of a destruction": first("life/spared").Spared || keptFor(first("life/spared"), fsm.KeptCancelled),
 		"the time of the late write":        first("life/written").WrittenAt != 0,
 		"the lifetime of the CA's renewals": then.KeyRecord("pki/servers").Renewal.Life == 1000*24*time.Hour,
 		"where a credential was used":       usedFrom(then, "127.0.0.1"),
@@ -54,10 +54,10 @@ func (s *shell) signOffsStand() {
 	s.prints("key show life/signed-off -o json", `"finished":true`, `"statement":"sign-off"`)
 }
 
-// settingsAreRestored checks what the restore has read from the backup, and keeps for the nodes that join.
-func (s *shell) settingsAreRestored() {
+// wantRestoredSetting checks what the restore has read from the backup, and keeps for the nodes that join.
+func (s *shell) wantRestoredSetting(name, want string) {
 	saved := savedsettings.Parse(savedsettings.Kept(s.path("restored"), time.Now()))
-	if saved == nil || saved.Nodes["n1"]["archive.every"] != "30s" {
+	if saved == nil || saved.Nodes["n1"][name] != want {
 		s.t.Errorf("the restore has kept these settings of the lost node: %+v", saved)
 	}
 }

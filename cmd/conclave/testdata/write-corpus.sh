@@ -282,6 +282,31 @@ printf '01000204%s%064d%064d%064d%064d%s' F036276246A75B9DE3349ED42B15E232F6518F
   0103030001020C020000000000000000000000 | basenc -d --base16 | base64 -w0 >reference.tx
 conclave wallet sign solana --transaction reference.tx --withdrawal-id w2 >/dev/null
 
+# Feature level 6. The keys below life/ are kept by now for a call, a withdrawal and a cancellation. These have the other evidence.
+for key in named rewrapped; do create evidence/$key aes-256-gcm; done
+create evidence/searched hmac-sha256
+conclave encrypt evidence/rewrapped $made/message --out moved.ciphertext
+conclave bulk rotate --prefix evidence/ --yes >/dev/null
+conclave key sign-off evidence/named --version 1 --reason 'for the corpus' >/dev/null
+conclave rewrap evidence/rewrapped moved.ciphertext --out moved.ciphertext
+conclave key sign-off evidence/searched --below 2 --reason 'for the corpus' >/dev/null
+conclave key suspend evidence/searched --version 1 --reason 'for the corpus' >/dev/null
+conclave verify-mac evidence/searched --in $made/message --mac "$(cat $made/hmac-sha256.mac)" || true
+searched() { conclave key show evidence/searched -o json | grep '"withdrawn_for":"searched"'; }
+until_ok searched
+
+# A deactivated ECDH version that still opens its data, a CA that its revocation has stopped, and one whose next version waits.
+create ecdh-deactivated ecdh-p256
+conclave agree ecdh-deactivated --peer $made/ecdh-p256.peer --out $made/ecdh-deactivated.secret
+conclave key deactivate ecdh-deactivated --reason 'for the corpus' >/dev/null
+for name in stopped waiting; do
+  conclave ca create pki/$name --parent pki/root --subject CN=$name --class lasting --life 1000d >/dev/null
+done
+conclave ca chain pki/stopped --out stopped.crt
+conclave ca revoke pki/root --certificate stopped.crt --cause cessation-of-operation --reason 'for the corpus' >/dev/null
+conclave key rotate pki/waiting >/dev/null
+conclave ca create pki/waiting --parent pki/root --publish-before 900d >/dev/null
+
 # A second node uses a key, and hands its usage summary over when it is removed.
 cat >n2.yaml <<EOF
 node: n2
@@ -314,6 +339,9 @@ until_ok reported
 # restriction that only the file of restrictions has.
 stop
 echo 'backup: {every: 24h, directory: backups}' >>n1.yaml
+# The backup has a webhook's proxy among the settings. Nothing listens at the removed node's address, so no message leaves.
+echo https://chat.invalid >chat.url
+echo "webhooks: [{name: chat, format: chat, url_file: chat.url, proxy: 'http://127.0.0.1:$((${API_PORT:-27443} + 2))'}]" >>n1.yaml
 start
 until_ok conclave class list
 conclave ceremony unseal "${all[@]}"

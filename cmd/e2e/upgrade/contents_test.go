@@ -67,6 +67,9 @@ func fill(c *cluster, mandatory []string) *contents {
 	if c.release.Level >= 5 {
 		s.fillLevel5()
 	}
+	if c.release.Level >= 6 {
+		s.fillLevel6()
+	}
 
 	c.old.ok("ceremony rotate-master --batch --reason test --identity dev-secrets/carol.custodian " + custodians)
 	c.old.ok("ceremony retire-master --backup released.backup")
@@ -211,6 +214,9 @@ func (s *contents) intact() {
 		}
 		if s.release.Level >= 5 {
 			s.level5Works(n)
+		}
+		if s.release.Level >= 6 {
+			s.level6Works(n)
 		}
 	}
 	ignore := cmpopts.IgnoreMapEntries(func(name string, _ any) bool { return slices.Contains(volatile, name) })

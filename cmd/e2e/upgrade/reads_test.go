@@ -111,7 +111,7 @@ func (r *reader) expand(line string) string {
 
 func (r *reader) lacks(line string) bool { return r.release.Level < newIn[line] }
 
-var namesARelease = regexp.MustCompile(`release 0\.\d`)
+var namesARelease = regexp.MustCompile(`release \d\.\d`)
 
 // answers runs a read as the administrator.
 func (r *reader) answers(line string) {

@@ -13,8 +13,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// corpus has an entry for each shape of event that the tests of release 0.6 reach. See fsm/testdata/replay.
-const corpus = "../../../fsm/testdata/release-bb59d575/entries.cbor.gz"
+// corpus has an entry for each shape of event that the tests of release 0.7 reach. See fsm/testdata/replay.
+const corpus = "../../../fsm/testdata/release-82c969cf/entries.cbor.gz"
 
 // transition is the part of the corpus's frozen format that leads to events.
 type transition struct {

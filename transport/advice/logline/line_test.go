@@ -40,12 +40,6 @@ var silent = []fsm.Action{
 	"node.end-grace", "node.age-grace", "certificate.locate", "certificate.record-use", "key.due",
 }
 
-// samples are events that the corpus lacks.
-var samples = []fsm.Event{
-	{Action: "key.stop-issuing", Subject: "key/ca", Detail: "revoked=root:23"},
-	{Action: "key.keep", Subject: "key/k", Reason: "its destruction was cancelled", Detail: "cause=cancelled"},
-}
-
 // shape is equal for events that are worded alike.
 func shape(e fsm.Event) string {
 	kind, _, _ := strings.Cut(e.Subject, "/")
@@ -63,7 +57,7 @@ func TestEveryActionIsDescribed(t *testing.T) {
 	}
 	lines := map[string]string{}
 	seen := map[fsm.Action]bool{}
-	for _, e := range append(emitted(t), samples...) {
+	for _, e := range emitted(t) {
 		seen[e.Action] = true
 		line := logline.Describe(e, logline.ExactAction)
 		for _, name := range namedIn(e) {
