@@ -466,3 +466,25 @@ tests:
         eval_time: 3m
         exp_samples:
           - {labels: '{alertname="ConclaveMisuseWarning", raised="170"}', value: 1}
+
+  - name: the alerts of a later release fire once each, with their own severity, even if the name begins like a listed one
+    interval: 1m
+    input_series:
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="of-a-later-release", severity="critical"}', values: 0 1 0}
+      - {series: 'conclave_alert{job="conclave", instance="n2", name="of-a-later-release", severity="critical"}', values: 0 1 0}
+      - {series: 'conclave_alert{job="conclave", instance="n3", name="of-a-later-release", severity="critical"}', values: 0 0 0}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="node-drained-twice", severity="notice"}', values: 0 1 0}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="node-drained", severity="notice"}', values: 0 1 0}
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 0m
+        exp_samples: []
+      - expr: count by (alertname, name, severity) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="ConclaveUnlistedAlert", name="of-a-later-release", severity="critical"}', value: 1}
+          - {labels: '{alertname="ConclaveUnlistedAlert", name="node-drained-twice", severity="notice"}', value: 1}
+          - {labels: '{alertname="ConclaveNodeDrained", severity="notice"}', value: 1}
+      - expr: ALERTS
+        eval_time: 2m
+        exp_samples: []

@@ -210,14 +210,29 @@ func eventsRule(name, severity string) promRule {
 
 const eventTime = "conclave_alert_event_timestamp_seconds"
 
+// unlistedRule reports the alerts that a later release adds, because operators keep their copy of the file across upgrades. Each
+// alert has the severity that the node gives it, so that it takes the same route as it will with its own rule.
+func unlistedRule(listed []string) promRule {
+	return promRule{name: "ConclaveUnlistedAlert", severity: `"{{ $labels.severity }}"`,
+		expr:        fmt.Sprintf("max by (job, name, severity) (conclave_alert{name!~%q}) == 1", strings.Join(listed, "|")),
+		summary:     "A node has raised the alert {{ $labels.name }}, for which this file has no rule.",
+		description: "Run conclave alerts. Then replace alerts.yml with that of the release that the nodes run."}
+}
+
 // PrometheusRules returns the contents of alerts.yml.
 func PrometheusRules() string {
 	all := slices.Clone(promRules)
+	var listed []string
 	for _, r := range Rules {
-		if r.Watched() && !slices.ContainsFunc(promRules, func(p promRule) bool { return slices.Contains(p.of, r.Name) }) {
+		if !r.Watched() {
+			continue
+		}
+		listed = append(listed, r.Name)
+		if !slices.ContainsFunc(promRules, func(p promRule) bool { return slices.Contains(p.of, r.Name) }) {
 			all = append(all, r.promRule())
 		}
 	}
+	all = append(all, unlistedRule(listed))
 	text := `# Generated from vault/health/alert by "make generate".
 # Alert rules for Prometheus; see "conclave help monitoring". Each cluster is one job, whose name begins with "conclave".
 groups:
