@@ -39,10 +39,11 @@ func (s *State) Overruled(e Event) (withdrawal WithdrawSignOff, overruled bool) 
 		return WithdrawSignOff{}, false
 	}
 	v := k.VersionRecord(e.Version)
-	return WithdrawSignOff{Name: k.Name, Version: e.Version, Reason: neededBefore}, v.SignedOff() && !v.Spared
+	return WithdrawSignOff{Name: k.Name, Version: e.Version, Reason: NeededBefore}, v.SignedOff() && !v.Spared
 }
 
-const neededBefore = "it was seen to be needed before that sign-off"
+// NeededBefore is the reason of each withdrawal that belongs to the raise to KeptLevel. It finds them in the lifecycle log.
+const NeededBefore = "it was seen to be needed before that sign-off"
 
 // by lets a node withdraw what State.Overruled finds. A report of a use could do the same.
 func (c WithdrawSignOff) by(s *State, from NodeID) bool {
@@ -92,7 +93,7 @@ func (k *Key) raiseVersion(x *execution, v KeyVersion) {
 		return
 	}
 	if v.SignedOff() {
-		k.withdrawSignOff(x, v.Version, SignOffCause(evidence.Cause), "", neededBefore)
+		k.withdrawSignOff(x, v.Version, SignOffCause(evidence.Cause), "", NeededBefore)
 	}
 	k.holdIfInUse(x, v.Version, "")
 }
