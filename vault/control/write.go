@@ -29,8 +29,36 @@ const (
 // Write proposes a client's command through the leader and returns when its result is acknowledged and visible here. Tries
 // that end without an answer are repeated: the request id makes them one. asked is what the client said, which may be the command itself.
 func (p *Plane) Write(ctx context.Context, c policy.Principal, id fsm.RequestID, asked any, cmd fsm.Command) (fsm.Result, error) {
+	e, err := p.authorizedEntry(ctx, c, id, asked, cmd)
+	if err != nil {
+		return fsm.Result{}, err
+	}
+	return p.submit(ctx, &c, e)
+}
+
+// CheckWrite returns the refusal that Write would get from the current state, and proposes nothing. It is for a command whose
+// preparation has effects of its own. It does not suit a command that needs approval, because only Write opens the request.
+func (p *Plane) CheckWrite(ctx context.Context, c policy.Principal, id fsm.RequestID, asked any, cmd fsm.Command) error {
+	e, err := p.authorizedEntry(ctx, c, id, asked, cmd)
+	if err != nil {
+		return err
+	}
+	s, err := p.Current(ctx)
+	if err != nil {
+		return err
+	}
+	r, _, err := p.preview(s, e.Stamped(p.Clock.Stamp(ctx)))
+	if err != nil {
+		return err
+	}
+	return Refusal(r)
+}
+
+// authorizedEntry returns the unstamped entry for a client's command, if the client may give it and the disk has room.
+// The type of asked is any because each RPC has its own, which is only hashed.
+func (p *Plane) authorizedEntry(ctx context.Context, c policy.Principal, id fsm.RequestID, asked any, cmd fsm.Command) (fsm.Entry, error) {
 	if id == "" {
-		return fsm.Result{}, fmt.Errorf("%w: a write needs a request id (UUIDv7)", ErrInvalid)
+		return fsm.Entry{}, fmt.Errorf("%w: a write needs a request id (UUIDv7)", ErrInvalid)
 	}
 	given, before := cmd, p.State()
 	cmd = before.Normalise(given)
@@ -38,7 +66,7 @@ func (p *Plane) Write(ctx context.Context, c policy.Principal, id fsm.RequestID,
 	policy.NoteOrder(ctx, deed)
 	if !deed.Has(fsm.Signed) { // of those the signature counts, and the leader asks
 		if err := p.Authorize(ctx, c, deed.Action, p.State().Concerned(cmd)); err != nil {
-			return fsm.Result{}, err
+			return fsm.Entry{}, err
 		}
 	}
 	if !before.Initialised() { // this node has just started, and knows the cluster's id only now that Authorize has caught up
@@ -46,13 +74,10 @@ func (p *Plane) Write(ctx context.Context, c policy.Principal, id fsm.RequestID,
 	}
 	hash, err := fsm.RequestHash(deed.Action, asked)
 	if err != nil { // of all that can be asked, only such times have no text
-		return fsm.Result{}, fmt.Errorf("%w: a time in the request is not between the years 0 and 9999", ErrInvalid)
+		return fsm.Entry{}, fmt.Errorf("%w: a time in the request is not between the years 0 and 9999", ErrInvalid)
 	}
 	e := fsm.Entry{Command: p.State().WithLogValues(cmd), Actor: c.ID, Credential: c.Credential, RequestID: id, RequestHash: hash}
-	if err := p.Room.admit(e); err != nil {
-		return fsm.Result{}, err
-	}
-	return p.submit(ctx, &c, e)
+	return e, p.Room.admit(e)
 }
 
 // Order is a write of a command that has nothing but what the client said.

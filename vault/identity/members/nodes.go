@@ -292,6 +292,10 @@ func (k *Keeper) RaiseFeatureLevel(ctx context.Context, c policy.Principal, id f
 		return 0, 0, err
 	}
 	if k.cfg.BeforeRaise != nil {
+		// The preparation withdraws sign-offs and holds destructions, which a raise that is then refused would leave behind.
+		if err := k.plane.CheckWrite(ctx, c, id, level, cmd); err != nil {
+			return 0, 0, err
+		}
 		if err := k.cfg.BeforeRaise(ctx, level); err != nil {
 			return 0, 0, err
 		}

@@ -50,7 +50,9 @@ func levelRaise(e *cli.Env) *cobra.Command {
 
 Without LEVEL the cluster goes to the next level, or stays where it is if there is no newer one.
 
-Every node must respond and support the level. This cannot be undone: an older release cannot read what the new level writes.`,
+Every node must respond and support the level. This cannot be undone: an older release cannot read what the new level writes.
+
+From level 6, the command names the versions whose sign-offs the raise to that level has withdrawn, for as long as they are kept.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req := &vaultpb.RaiseFeatureLevelRequest{RequestId: e.Flags.RequestID}
@@ -60,7 +62,11 @@ Every node must respond and support the level. This cannot be undone: an older r
 					return cli.BadArgument(fmt.Sprintf("%q is not a feature level", args[0]), "conclave level show")
 				}
 				req.Level = uint32(level)
-				return e.Show(c.RaiseFeatureLevel(cmd.Context(), req))
+				reply, err := c.RaiseFeatureLevel(cmd.Context(), req)
+				if err != nil {
+					return err
+				}
+				return printRaise(cmd.Context(), e, c, reply)
 			}
 			status, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true})
 			if err != nil {
@@ -79,7 +85,7 @@ Every node must respond and support the level. This cannot be undone: an older r
 			for _, notice := range advice.LevelNotices(status) {
 				e.Say("%s", notice)
 			}
-			return e.Print(reply)
+			return printRaise(cmd.Context(), e, c, reply)
 		}),
 	}
 }
