@@ -11,11 +11,19 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
+    container:
+      # The tests install packages of Debian 12 that Ubuntu lacks. This image has git, without which the checkout has no history.
+      image: buildpack-deps:bookworm
+      # The tests mount file systems and make networks in user namespaces, which Docker's defaults and Ubuntu's AppArmor refuse.
+      # The init process reaps the servers whose parents a test has killed.
+      options: --privileged --init
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the compatibility checks build the releases
+      # The runner's user owns the checkout, so git would refuse it to the container's root. Tests set their own HOME.
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
@@ -28,8 +36,6 @@ jobs:
             ~/go/pkg/mod
           key: go-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: go-
-      # The tests of full disks need user namespaces, which Ubuntu restricts.
-      - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: ./.ci/run
       - uses: actions/cache/save@v4
         if: always()

@@ -165,7 +165,7 @@ part_vet() { go vet ./...; }
 part lint "golangci-lint accepts the code that is new since its baseline"
 part_lint() { ./scripts/lint.sh; }
 
-part workflows "actionlint accepts the workflows for GitHub"
+part workflows "actionlint accepts the workflow for GitHub"
 part_workflows() { go tool -modfile=scripts/tools/actionlint/go.mod actionlint .github/workflows/*.yml; }
 
 part generate "the generators yield the committed code; the .proto files are well-formed"
