@@ -27,10 +27,10 @@ var (
 
 	// ErrUnsupported: the token lacks the algorithm or the operation does not fit the key's algorithm.
 	ErrUnsupported = errors.New("hsm: not supported")
-	// ErrWrappedKey: the blob or its binding does not verify. Not retried.
+	// ErrWrappedKey: the blob or its binding does not verify. A token says so only if the failure repeats and its master is intact.
 	ErrWrappedKey = errors.New("hsm: the wrapped key does not verify")
-	// ErrMaterial is the ErrWrappedKey of a key whose binding verifies. It is stored as an HSM once accepted it, so
-	// another kind of HSM may be able to use it.
+	// ErrMaterial is the ErrWrappedKey of a key whose binding verifies. If the key was imported, an HSM once accepted
+	// it, so another kind of HSM may be able to use it.
 	ErrMaterial = fmt.Errorf("%w: this HSM rejects its material", ErrWrappedKey)
 	// ErrInput: an input is outside its limits (digest length, message size).
 	ErrInput = errors.New("hsm: the input is not acceptable")
@@ -46,6 +46,13 @@ var (
 
 	// ErrDevice: the device answered that it failed, for no fault of the caller's; it is neither lost nor sealed. Another node's may do it.
 	ErrDevice = errors.New("hsm: the device failed")
+	// ErrIntegrity is the ErrDevice of a token whose master, working copy or result is wrong. It says nothing about the stored key.
+	// The caller releases the working copy that returned it.
+	ErrIntegrity = fmt.Errorf("%w an integrity check", ErrDevice)
+	// ErrSignature is the ErrIntegrity of a token's own signature that does not verify. Such a signature can reveal the private key.
+	ErrSignature = fmt.Errorf("%w: its signature does not verify", ErrIntegrity)
+	// ErrCiphertext is the ErrIntegrity of a token's own ciphertext that does not give the plaintext back.
+	ErrCiphertext = fmt.Errorf("%w: its ciphertext does not decrypt", ErrIntegrity)
 
 	// ErrClosed: the token is closed.
 	ErrClosed = errors.New("hsm: the token is closed")

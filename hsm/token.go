@@ -55,6 +55,8 @@ type Token interface {
 
 	// Generate makes a new key inside the token and returns it wrapped under the open master. The caller chose b's
 	// ClusterID, KeyID, Version and Algorithm; Generate fills Generation and PublicKey. ErrSealed, ErrUnsupported.
+	// A damaged master opens its own wraps, so Generate checks the master after it has wrapped the key: ErrIntegrity. The caller
+	// opens the key before storing it.
 	Generate(ctx context.Context, b Binding, exportable bool) (WrappedKey, error)
 
 	// Seal drains: it refuses new work, waits for the operations under way (or ctx), then closes the master session, which

@@ -10,6 +10,7 @@ import (
 type Port interface {
 	// Open checks the binding MAC, then unwraps k into a working copy that is sensitive, not extractable and bound to the
 	// master session. hsm.ErrSealed, hsm.ErrGeneration, hsm.ErrWrappedKey, hsm.ErrUnsupported. The caller releases the Key.
+	// If the token's own master is damaged, the error is hsm.ErrIntegrity and not hsm.ErrWrappedKey.
 	Open(ctx context.Context, k hsm.WrappedKey) (Key, error)
 }
 
@@ -24,7 +25,7 @@ type Exporter interface {
 
 // Key is a working copy. It is safe for concurrent use. After Release (called once) every method fails with hsm.ErrClosed;
 // Release waits for nobody: operations under way finish first, the copy is destroyed when the last has ended. When the
-// token is sealed, every method fails with hsm.ErrSealed.
+// token is sealed, every method fails with hsm.ErrSealed. A method that finds the copy or its result damaged returns only hsm.ErrIntegrity.
 type Key interface {
 	// Sign returns a signature by the scheme: DER SEQUENCE{r,s} for ECDSA (low-S on secp256k1), r‖s‖v for the recoverable scheme,
 	// 64 bytes for Ed25519, as many bytes as the modulus for RSA, the encoding of FIPS 204 for ML-DSA.

@@ -137,7 +137,7 @@ func mldsa[P interface{ Bytes() []byte }, K any](
 		open: func(_ hsm.Algorithm, seed, _ []byte, _ *region) (wiper, error) {
 			_, key := derive((*[32]byte)(seed))
 			sign := func(message, signature []byte) error { return signTo(key, message, nil, hedged, signature) }
-			return &mldsaKey{sign, size, func() { wipe(key) }}, nil
+			return &mldsaKey{sign, size, func() { wipe(key) }, memoryOf(key)}, nil
 		},
 	}
 }

@@ -26,7 +26,8 @@ func (c *workingCopy) EncryptDerived(ctx context.Context, info, plaintext, aad [
 			if err != nil {
 				return nil, err
 			}
-			return (&cipherKey{aead: aead}).encrypt(plaintext, aad)
+			// This schedule lives for one call, and the checksum covers the key that it was derived from.
+			return (&cipherKey{aead: aead, second: aead}).encrypt(plaintext, aad)
 		})
 	})
 }
@@ -76,5 +77,9 @@ func encryptConvergent(key, nonceKey, plaintext, aad []byte) ([]byte, error) {
 	mac := hmac.New(sha256.New, nonceKey)
 	mac.Write(plaintext)
 	nonce := mac.Sum(nil)[:aead.NonceSize():aead.NonceSize()]
-	return aead.Seal(nonce, nonce, plaintext, nil), nil
+	sealed := aead.Seal(nonce, nonce, plaintext, nil)
+	if err := checkDecrypts(aead, nonce, sealed[len(nonce):], plaintext, nil); err != nil {
+		return nil, err
+	}
+	return sealed, nil
 }

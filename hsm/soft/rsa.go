@@ -87,6 +87,8 @@ type rsaKey struct {
 
 func (r *rsaKey) wipe() { wipeRSA(r.key) }
 
+func (r *rsaKey) memory() memory { return memoryOf(r.key) }
+
 // sign uses the scheme that the input names; all are blinded against timing by crypto/rsa.
 func (r *rsaKey) sign(in hsm.SignInput) ([]byte, error) {
 	scheme := in.For(r.algorithm)
@@ -101,6 +103,8 @@ func (r *rsaKey) sign(in hsm.SignInput) ([]byte, error) {
 type oaepKey struct{ key *rsa.PrivateKey }
 
 func (o *oaepKey) wipe() { wipeRSA(o.key) }
+
+func (o *oaepKey) memory() memory { return memoryOf(o.key) }
 
 // decrypt gives one error for whatever is wrong with a ciphertext, after the same work: a difference would decrypt it (Manger 2001).
 func (o *oaepKey) decrypt(ciphertext, aad []byte) ([]byte, error) {

@@ -32,6 +32,8 @@ func openAgreement(curve ecdh.Curve) func(hsm.Algorithm, []byte, []byte, *region
 
 func (a *agreement) wipe() { a.key = nil }
 
+func (a *agreement) memory() memory { return memoryOf(a.key, a.public) }
+
 // agree refuses what gives a secret that others know. A point off the curve fails to parse; one of small order on X25519 makes the
 // secret zero, which crypto/ecdh refuses and which is checked here again, because all depends on it. The key's own public half
 // is a reflected message (SP 800-56A §5.6.2 lets a party refuse what it did not expect), and no use of a static key needs it.
@@ -69,6 +71,8 @@ func openMLKEM(_ hsm.Algorithm, seed, _ []byte, _ *region) (wiper, error) {
 }
 
 func (k *kemKey) wipe() { k.key = nil }
+
+func (k *kemKey) memory() memory { return memoryOf(k.key) }
 
 func (k *kemKey) decapsulate(ciphertext []byte) ([]byte, error) {
 	shared, err := k.key.Decapsulate(ciphertext)

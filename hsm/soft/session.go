@@ -1,8 +1,9 @@
 package soft
 
 import (
+	"bytes"
 	"fmt"
-	"reflect"
+	"slices"
 
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/internal/drain"
@@ -41,12 +42,22 @@ func newSession(m *hsm.Master, r *region) (*session, error) {
 	}{{&s.wrap, m.Wrap}, {&s.export, m.WrapExport}, {&s.bind, m.Bind}} {
 		*k.slot = r.hold(k.from)
 	}
-	got, err := (&hsm.Master{Wrap: s.wrap, WrapExport: s.export, Bind: s.bind}).Check()
-	if err != nil || !reflect.DeepEqual(got, want) {
+	if s.checkMaster() != nil {
 		s.Shut()
 		return nil, fmt.Errorf("%w: the imported master key failed its known-answer test", hsm.ErrTokenDamaged)
 	}
 	return s, nil
+}
+
+var errDamagedMaster = fmt.Errorf("%w: the master key has changed in memory", hsm.ErrIntegrity)
+
+// checkMaster compares the three keys with the check values that they had when they were imported.
+func (s *session) checkMaster() error {
+	got, err := (&hsm.Master{Wrap: s.wrap, WrapExport: s.export, Bind: s.bind}).Check()
+	if err != nil || !slices.EqualFunc(got.List(), s.info.Check.List(), bytes.Equal) {
+		return errDamagedMaster
+	}
+	return nil
 }
 
 // wipe gives the masters back; their copies are wiped by now.
@@ -70,7 +81,11 @@ func (s *session) wrapKey(b hsm.Binding, material []byte) (hsm.WrappedKey, error
 	if err != nil {
 		return hsm.WrappedKey{}, fmt.Errorf("wrapping a key: %w", err)
 	}
-	return hsm.WrappedKey{Binding: b, Blob: blob, MAC: hsm.BindingMAC(s.bind, b, blob)}, nil
+	mac := hsm.BindingMAC(s.bind, b, blob)
+	if err := s.checkMaster(); err != nil { // a damaged master would open this key, and no healthy token could
+		return hsm.WrappedKey{}, err
+	}
+	return hsm.WrappedKey{Binding: b, Blob: blob, MAC: mac}, nil
 }
 
 // erased runs what handles secrets, so that a build which can (Erases) erases what it leaves behind: copies of keys in registers and on the

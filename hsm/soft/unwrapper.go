@@ -1,6 +1,7 @@
 package soft
 
 import (
+	"cmp"
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/hmac"
@@ -42,7 +43,21 @@ func (s *session) unwrapKey(k hsm.WrappedKey) ([]byte, error) {
 	if err := s.info.Wraps(k); err != nil {
 		return nil, err
 	}
-	u := s.spare.swap(nil)
+	material, err := s.unwrapWith(s.spare.swap(nil), k)
+	if err == nil {
+		return material, nil
+	}
+	// The stored key is blamed only if an intact master with new schedules fails too.
+	material, err = s.unwrapWith(nil, k)
+	clear(material)
+	if err == nil {
+		return nil, errDamagedSchedule
+	}
+	return nil, cmp.Or(s.checkMaster(), err)
+}
+
+// unwrapWith makes a new unwrapper if u is nil or has the other wrap key. Only an unwrapper that has worked becomes the spare.
+func (s *session) unwrapWith(u *unwrapper, k hsm.WrappedKey) ([]byte, error) {
 	if exportable := k.Binding.Exportable; u == nil || u.exportable != exportable {
 		kek, err := aes.NewCipher(s.kek(exportable))
 		if err != nil {
@@ -50,7 +65,6 @@ func (s *session) unwrapKey(k hsm.WrappedKey) ([]byte, error) {
 		}
 		u = &unwrapper{exportable, kek, hmac.New(sha256.New, s.bind)}
 	}
-	defer s.spare.swap(u)
 	u.bind.Reset()
 	if err := hsm.CheckBindingWith(u.bind, k); err != nil {
 		return nil, err
@@ -59,7 +73,10 @@ func (s *session) unwrapKey(k hsm.WrappedKey) ([]byte, error) {
 	if err != nil {
 		return nil, errBlob
 	}
+	s.spare.swap(u)
 	return material, nil
 }
+
+var errDamagedSchedule = fmt.Errorf("%w: a cached copy of the master key had changed in memory, and was dropped", hsm.ErrIntegrity)
 
 var errBlob = fmt.Errorf("%w: its blob cannot be unwrapped", hsm.ErrWrappedKey)

@@ -1,17 +1,24 @@
 package soft
 
 import (
+	"bytes"
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/hmac"
+	"errors"
 	"fmt"
 	"hash"
+	"sync"
 
 	"github.com/conclave-vault/conclave/hsm"
 )
 
 // wiper is the material of a working copy, whatever it can be used for.
-type wiper interface{ wipe() }
+type wiper interface {
+	wipe()
+	// memory returns what the key computes with, so that damage to it can be found.
+	memory() memory
+}
 
 // What a working copy's material can do; each kind of key is one of them.
 type (
@@ -39,16 +46,18 @@ type (
 // cipherKey encrypts. Its key schedule cannot be overwritten from outside crypto/aes: wipe drops it for the collector.
 type cipherKey struct {
 	aead   cipher.AEAD
-	key    []byte // a slot of the region, for deriving keys
+	second cipher.AEAD // expanded separately from the same key; it decrypts each ciphertext before that leaves
+	key    []byte      // a slot of the region, for deriving keys
 	region *region
 }
 
 func openCipher(_ hsm.Algorithm, material, _ []byte, r *region) (wiper, error) {
-	aead, err := newGCM(material)
-	if err != nil {
+	aead, err1 := newGCM(material)
+	second, err2 := newGCM(material)
+	if err := errors.Join(err1, err2); err != nil {
 		return nil, fmt.Errorf("opening a cipher key: %w", err)
 	}
-	return &cipherKey{aead: aead, key: r.hold(material), region: r}, nil
+	return &cipherKey{aead: aead, second: second, key: r.hold(material), region: r}, nil
 }
 
 // newGCM is AES-GCM with nonces of 12 bytes that the implementation draws and puts in front, so that no caller can repeat one, and
@@ -63,14 +72,40 @@ func newGCM(key []byte) (cipher.AEAD, error) {
 
 func (c *cipherKey) wipe() {
 	c.region.give(c.key)
-	c.aead, c.key = nil, nil
+	c.aead, c.second, c.key = nil, nil, nil
 }
+
+// memory leaves out the second schedule, because damage to it can only withhold a ciphertext.
+func (c *cipherKey) memory() memory { return memoryOf(c.aead, c.key) }
 
 func (c *cipherKey) encrypt(plaintext, aad []byte) ([]byte, error) {
 	if err := hsm.ValidatePlaintext(plaintext, aad); err != nil {
 		return nil, err
 	}
-	return c.aead.Seal(nil, nil, plaintext, aad), nil
+	sealed := c.aead.Seal(nil, nil, plaintext, aad)
+	if err := checkDecrypts(c.second, nil, sealed, plaintext, aad); err != nil {
+		return nil, err
+	}
+	return sealed, nil
+}
+
+// scratch holds zeroed buffers for checkDecrypts. Allocating one for a large message would cost more than decrypting it.
+var scratch = sync.Pool{New: func() any { return new([]byte) }}
+
+// checkDecrypts compares the plaintext too, because GCM's tag would also fit a ciphertext that was computed wrongly.
+func checkDecrypts(aead cipher.AEAD, nonce, sealed, plaintext, aad []byte) error {
+	buffer, _ := scratch.Get().(*[]byte)
+	defer scratch.Put(buffer)
+	opened, err := aead.Open((*buffer)[:0], nonce, sealed, aad)
+	if err != nil {
+		return hsm.ErrCiphertext
+	}
+	defer clear(opened)
+	*buffer = opened
+	if !bytes.Equal(opened, plaintext) { // its time depends only on where a fault is
+		return hsm.ErrCiphertext
+	}
+	return nil
 }
 
 func (c *cipherKey) decrypt(ciphertext, aad []byte) ([]byte, error) {
@@ -102,6 +137,8 @@ func (m *macKey) wipe() {
 	m.region.give(m.key)
 	m.key = nil
 }
+
+func (m *macKey) memory() memory { return memory{m.key} }
 
 func (m *macKey) mac(message []byte) ([]byte, error) {
 	if err := hsm.ValidateMessage(message); err != nil {

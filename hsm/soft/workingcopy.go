@@ -17,11 +17,21 @@ type workingCopy struct {
 	*drain.Copy
 	algorithm hsm.Algorithm
 	material  wiper
+	memory    memory // of material
+	checksum  uint32 // of memory, when the key was opened
 }
 
 // adopt registers a copy. The caller is counted in.
 func (s *session) adopt(alg hsm.Algorithm, material wiper) *workingCopy {
-	return &workingCopy{Copy: s.Adopt(material.wipe), algorithm: alg, material: material}
+	c := &workingCopy{algorithm: alg, material: material, memory: material.memory()}
+	c.checksum = c.memory.checksum()
+	c.Copy = s.Adopt(c.wipe)
+	return c
+}
+
+func (c *workingCopy) wipe() {
+	c.material.wipe()
+	c.memory, c.checksum = nil, 0 // the views would keep the key from the collector
 }
 
 // use runs f on the material of c if it is of kind M, counted in.
@@ -37,7 +47,18 @@ func use[M wiper](ctx context.Context, c *workingCopy, operation string, f func(
 	if !ok {
 		return nil, fmt.Errorf("%w: %s with %s", hsm.ErrUnsupported, operation, c.algorithm)
 	}
-	return erased(func() ([]byte, error) { return f(m) })
+	return erased(func() ([]byte, error) {
+		if c.memory.checksum() != c.checksum { // a library may panic on a damaged key
+			return nil, errDamagedCopy
+		}
+		result, err := f(m)
+		// This check decides. It overrides an error too, because users discard data that they are told does not verify.
+		if c.memory.checksum() != c.checksum {
+			clear(result)
+			return nil, errDamagedCopy
+		}
+		return result, err
+	})
 }
 
 // Sign implements keyuse.Key.

@@ -73,7 +73,7 @@ var sentinels = []struct {
 	{control.ErrClock, kind.Unavailable}, // another node may lead by then
 	{control.ErrBug, kind.Internal},
 	{control.ErrNotLeader, kind.Unavailable},
-	{hsm.ErrMaterial, kind.Unavailable}, // another kind of HSM may accept the key
+	{hsm.ErrWrappedKey, kind.Unavailable}, // another node may have an intact record, or an HSM that accepts the key
 	{control.ErrOutcomeUnknown, kind.Unavailable},
 	{hsm.ErrHandle, kind.Unavailable}, // the device keeps dropping keys; another node's may not
 	{hsm.ErrDevice, kind.Unavailable}, // this node's; another one's may do it

@@ -90,6 +90,7 @@ var named = []struct {
 	{"input", hsm.ErrInput}, {"unsupported", hsm.ErrUnsupported},
 	{"key-state", guard.ErrKeyState}, {"needs-approval", guard.ErrNeedsApproval}, {"no-lease", guard.ErrNoLease}, {"fenced", guard.ErrFenced},
 	{"disk", ErrDisk}, {"bug", ErrBug}, {"material", hsm.ErrMaterial},
+	{"wrapped-key", hsm.ErrWrappedKey}, {"integrity", hsm.ErrIntegrity}, // after the more specific "material", and before "device"
 	{"cannot-ask", guard.ErrUnavailable}, {"import-keys", ErrImportKeys}, {"not-enrolled", ErrNotEnrolled},
 	{"wrong-key", guard.ErrWrongKey}, {"device", hsm.ErrDevice}, {"device-closed", hsm.ErrClosed}, {"dropped", hsm.ErrHandle}, {"usage-full", usage.ErrFull}, {"not-forwarded", guard.ErrNotForwarded},
 }

@@ -24,9 +24,12 @@ var names = map[string]error{
 	"deadline": context.DeadlineExceeded, "canceled": context.Canceled,
 	"input": hsm.ErrInput, "unsupported": hsm.ErrUnsupported, "key-state": guard.ErrKeyState, "needs-approval": guard.ErrNeedsApproval,
 	"disk": ErrDisk, "no-lease": guard.ErrNoLease, "fenced": guard.ErrFenced, "cannot-ask": guard.ErrUnavailable, "import-keys": ErrImportKeys, "not-enrolled": ErrNotEnrolled,
-	"bug": ErrBug, "material": hsm.ErrMaterial,
+	"bug": ErrBug, "material": hsm.ErrMaterial, "wrapped-key": hsm.ErrWrappedKey, "integrity": hsm.ErrIntegrity,
 	"wrong-key": guard.ErrWrongKey, "device": hsm.ErrDevice, "device-closed": hsm.ErrClosed, "dropped": hsm.ErrHandle, "usage-full": usage.ErrFull, "not-forwarded": guard.ErrNotForwarded,
 }
+
+// generalisations are the named errors that are special cases of another named error.
+var generalisations = map[string]string{"material": "wrapped-key", "integrity": "device"}
 
 // nothing is a question without fields.
 var nothing = []byte{0xa0}
@@ -55,7 +58,7 @@ func TestNamedErrorsKeepTheirMeaningBetweenNodes(t *testing.T) {
 				t.Errorf("the text became %v", got)
 			}
 			for other, target := range names {
-				if is := errors.Is(got, target); is != (other == name) {
+				if is := errors.Is(got, target); is != (other == name || other == generalisations[name]) {
 					t.Errorf("it is %q: %v", target, is)
 				}
 			}

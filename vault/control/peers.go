@@ -204,7 +204,7 @@ func NoNodeCan(failures []error) error {
 // TryAnother: the node cannot, or not now.
 func TryAnother(err error) bool {
 	for _, target := range []error{
-		hsm.ErrUnsupported, hsm.ErrMaterial, hsm.ErrSealed, ErrNotEnrolled, ErrImportKeys, guard.ErrNoLease,
+		hsm.ErrUnsupported, hsm.ErrWrappedKey, hsm.ErrIntegrity, hsm.ErrSealed, ErrNotEnrolled, ErrImportKeys, guard.ErrNoLease,
 		guard.ErrUnavailable, ErrUnavailable, context.DeadlineExceeded,
 	} {
 		if errors.Is(err, target) {

@@ -232,7 +232,7 @@ func (p *pass) run(ctx context.Context) error {
 func (p *pass) add(ctx context.Context, old hsm.WrappedKey) error {
 	w, err := p.k.cfg.Guard.Rewrap(ctx, old)
 	switch {
-	case control.TryAnother(err) && !errors.Is(err, hsm.ErrUnsupported) && !errors.Is(err, hsm.ErrMaterial), ctx.Err() != nil:
+	case control.TryAnother(err) && !errors.Is(err, hsm.ErrUnsupported) && !errors.Is(err, hsm.ErrWrappedKey), ctx.Err() != nil:
 		return errors.Join(err, ctx.Err())
 	case err != nil:
 		p.skip(old, err)

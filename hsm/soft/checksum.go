@@ -1,0 +1,79 @@
+package soft
+
+import (
+	"fmt"
+	"hash/crc32"
+	"reflect"
+	"unsafe"
+
+	"github.com/conclave-vault/conclave/hsm"
+)
+
+var errDamagedCopy = fmt.Errorf("%w: the key's cached copy has changed in memory", hsm.ErrIntegrity)
+
+// memory is a list of views of the bytes that a working copy computes with. None of them changes while the copy is open.
+type memory [][]byte
+
+// checksum is CRC-32C, which finds every single wrong bit and has its own instruction. It is no defence against an attacker.
+func (m memory) checksum() (sum uint32) {
+	table := crc32.MakeTable(crc32.Castagnoli) // the library makes it once
+	for _, part := range m {
+		sum = crc32.Update(sum, table, part)
+	}
+	return sum
+}
+
+// memoryOf finds the numbers and bytes that the given pointers and slices lead to. Libraries keep expanded keys in private fields,
+// and their encodings show only the seed, so this takes reflection, and keys of any type. It does not follow interfaces or
+// functions, which lead to the curves that all keys share.
+func memoryOf(keys ...any) memory {
+	m := make(memory, 0, len(keys))
+	for _, key := range keys {
+		m = m.with(reflect.ValueOf(key))
+	}
+	return m
+}
+
+func (m memory) with(v reflect.Value) memory {
+	switch kind := v.Kind(); {
+	case v.CanAddr() && isPlain(v.Type()):
+		return m.withBytes(v.Addr().UnsafePointer(), int(v.Type().Size()))
+	case kind == reflect.Pointer && !v.IsNil():
+		return m.with(v.Elem())
+	case kind == reflect.Slice && isPlain(v.Type().Elem()):
+		return m.withBytes(v.UnsafePointer(), v.Len()*int(v.Type().Elem().Size()))
+	case kind == reflect.Slice || kind == reflect.Array:
+		for i := range v.Len() {
+			m = m.with(v.Index(i))
+		}
+	case kind == reflect.Struct:
+		for i := range v.NumField() {
+			m = m.with(v.Field(i))
+		}
+	}
+	return m
+}
+
+func (m memory) withBytes(start unsafe.Pointer, size int) memory {
+	if size == 0 {
+		return m
+	}
+	return append(m, unsafe.Slice((*byte)(start), size))
+}
+
+// isPlain reports whether a type consists only of numbers and booleans.
+func isPlain(t reflect.Type) bool {
+	switch t.Kind() {
+	case reflect.Array:
+		return isPlain(t.Elem())
+	case reflect.Struct:
+		for i := range t.NumField() {
+			if !isPlain(t.Field(i).Type) {
+				return false
+			}
+		}
+		return true
+	default:
+		return t.Kind() <= reflect.Complex128
+	}
+}
