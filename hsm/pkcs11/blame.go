@@ -93,23 +93,26 @@ func (m *module) oaepWorks(w p11.SessionHandle, a *algorithm, key p11.ObjectHand
 // device's error. The binding MAC was right, so a thief's blob does not come this far; a device that fails does: whatever does not speak of the
 // wrapped key alone is believed only if a key that is known to be good passes. The cause goes to the log.
 func (s *session) judgeBlob(ctx context.Context, a *algorithm, step func() error) error {
-	passes := func(err error) bool {
-		return err == nil || isTransient(err) || classOf(err) == busy || errors.Is(err, hsm.ErrHandle) || errors.Is(err, ctx.Err())
-	}
 	err := step()
-	if passes(err) {
+	if isInconclusive(ctx, err) {
 		return err
 	}
 	if !speaksOf(err, "C_UnwrapKey") || !wrappedCodes[codeOf(err)] {
 		if s.checkCanary(ctx, s.wrap, s.canary) != nil || s.checkKnown(ctx, a) != nil {
 			return err
 		}
-		if err = step(); passes(err) { // the failure was one of a moment
-			return err
-		}
+	}
+	if err = step(); isInconclusive(ctx, err) { // the failure was one of a moment
+		return err
 	}
 	s.token.log.Debug("an unwrapped key is not what its binding says", "algorithm", a.id, "err", err)
 	return hsm.ErrMaterial
+}
+
+// isInconclusive reports whether err is nil, or says nothing about a key or a master.
+func isInconclusive(ctx context.Context, err error) bool {
+	return err == nil || isTransient(err) || classOf(err) == busy || errors.Is(err, ctx.Err()) ||
+		errors.Is(err, hsm.ErrHandle) || errors.Is(err, hsm.ErrSealed)
 }
 
 // checkKnown unwraps a pair that is known to be good, under a key that is no master, and examines it as one that is opened. For secret
@@ -134,7 +137,7 @@ func failed(err error) error {
 	if codeOf(err) == p11.CKR_OK {
 		return err
 	}
-	for _, said := range []error{hsm.ErrWrappedKey, hsm.ErrTokenDamaged, hsm.ErrHandle, hsm.ErrVerify, ErrModule} {
+	for _, said := range []error{hsm.ErrWrappedKey, hsm.ErrTokenDamaged, hsm.ErrHandle, hsm.ErrVerify, hsm.ErrIntegrity, ErrModule} {
 		if errors.Is(err, said) {
 			return err
 		}

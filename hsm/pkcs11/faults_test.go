@@ -165,23 +165,27 @@ func TestDroppedHandles(t *testing.T) {
 	}
 }
 
-// TestDataErrors: what is known to be the data's fault is told as that, tried once, and no loss.
+// TestDataErrors: what is known to be the data's fault is told as that, and is no loss. A ciphertext is tried once. A wrapped
+// key is tried twice, and then the canary.
 func TestDataErrors(t *testing.T) {
 	r := newDevice(t).open(t)
 	for op, c := range map[*operation]struct {
-		codes []uint64
-		want  error
+		codes           []uint64
+		want            error
+		failures, calls uint64
 	}{
-		&opOpen: {[]uint64{p11.CKR_WRAPPED_KEY_INVALID, p11.CKR_WRAPPED_KEY_LEN_RANGE, p11.CKR_ENCRYPTED_DATA_INVALID}, hsm.ErrWrappedKey},
+		&opOpen: {
+			[]uint64{p11.CKR_WRAPPED_KEY_INVALID, p11.CKR_WRAPPED_KEY_LEN_RANGE, p11.CKR_ENCRYPTED_DATA_INVALID}, hsm.ErrWrappedKey, 2, 3,
+		},
 		&opDecrypt: {[]uint64{
 			p11.CKR_DATA_INVALID, p11.CKR_DATA_LEN_RANGE, p11.CKR_ENCRYPTED_DATA_INVALID, p11.CKR_ENCRYPTED_DATA_LEN_RANGE, 0x42,
-		}, hsm.ErrVerify},
+		}, hsm.ErrVerify, always, 1},
 	} {
 		for _, code := range c.codes {
 			before := r.calls(op.call)
-			r.fail(op.call, code, 0, always)
+			r.fail(op.call, code, 0, c.failures)
 			is(t, fmt.Sprintf("0x%X in %s", code, op.name), op.run(t.Context(), r), c.want)
-			if n := r.calls(op.call) - before; n != 1 {
+			if n := r.calls(op.call) - before; n != c.calls {
 				t.Errorf("0x%X in %s: tried %d times", code, op.name, n)
 			}
 			r.heal()
@@ -190,6 +194,9 @@ func TestDataErrors(t *testing.T) {
 			}
 		}
 	}
+	r.fail(cUnwrapKey, p11.CKR_WRAPPED_KEY_INVALID, 0, always)
+	is(t, "a device that rejects the canary too", opOpen.run(t.Context(), r), hsm.ErrIntegrity)
+	r.heal()
 	if r.log.count(logLost) != 0 {
 		t.Error("a data error was taken for a loss")
 	}

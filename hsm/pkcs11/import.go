@@ -190,7 +190,7 @@ func (k *importKey) take(ctx context.Context, b hsm.Binding, imported []byte) (o
 		return out, err
 	}
 	r.release()
-	return out, nil
+	return out, cmp.Or(s.checkMaster(ctx, false), s.checkMaster(ctx, true)) // a secret's alias depends on the other wrap key
 }
 
 // blame gives one error for everything that the device refuses, because its codes do not tell a damaged wrapping from a wrong key.

@@ -155,14 +155,45 @@ func (s *session) verify(ctx context.Context) error {
 			return err
 		}
 	}
-	mac, err := s.mac(ctx, []byte(bindCheckMessage))
+	return checkBindKey(func(message []byte) ([]byte, error) { return s.mac(ctx, message) }, want.Bind)
+}
+
+// macFunc computes a MAC under a bind key.
+type macFunc func(message []byte) ([]byte, error)
+
+func checkBindKey(compute macFunc, want []byte) error {
+	mac, err := compute([]byte(bindCheckMessage))
 	if err != nil {
 		return fmt.Errorf("%w: CKM_SHA256_HMAC: %w", errAnswer, err)
 	}
-	if !bytes.Equal(mac[:8], want.Bind) {
+	if !bytes.Equal(mac[:8], want) {
 		return fmt.Errorf("%w: CKM_SHA256_HMAC", errAnswer)
 	}
 	return nil
+}
+
+// checkMaster is the part of verify that concerns one key, for a session in service. hsm.ErrIntegrity.
+func (s *session) checkMaster(ctx context.Context, exportable bool) error {
+	c := s.canary
+	if exportable {
+		c = s.exportCanary
+	}
+	err := s.checkCanary(ctx, s.kek(exportable), c)
+	if err == nil {
+		err = checkBindKey(func(message []byte) ([]byte, error) { return s.mac(ctx, message) }, s.info.Check.Bind)
+	}
+	return masterFault(ctx, err)
+}
+
+// masterFault says what the failed test of a master in service means.
+func masterFault(ctx context.Context, err error) error {
+	switch {
+	case classOf(err) == dropped: // it may be only the canary's object, and a check must not seal the token
+		return fmt.Errorf("%w: %s", hsm.ErrHandle, err.Error())
+	case isInconclusive(ctx, err):
+		return err
+	}
+	return fmt.Errorf("%w: %w", hsm.ErrIntegrity, err)
 }
 
 func (s *session) checkValue(object p11.ObjectHandle, want []byte) error {

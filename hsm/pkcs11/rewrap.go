@@ -3,8 +3,8 @@
 package pkcs11
 
 import (
+	"cmp"
 	"context"
-	"crypto/hmac"
 	"errors"
 	"fmt"
 	"slices"
@@ -38,6 +38,8 @@ type rewrapping struct {
 	link    *link
 	from    masterKeys
 	to      masterKeys
+	// canaries are a key of zeros under each wrap key of from. The target needs none, because callers open each result.
+	canaries map[p11.ObjectHandle][]byte
 
 	owner p11.SessionHandle
 	mu    sync.Mutex // one key at a time
@@ -58,7 +60,7 @@ func (s *session) beginRewrap(from, to *hsm.Master) (hsm.Rewrapping, error) {
 	if err := hsm.ValidateRewrap(s.info, from, to); err != nil {
 		return nil, err
 	}
-	r := &rewrapping{session: s, link: s.link}
+	r := &rewrapping{session: s, link: s.link, canaries: map[p11.ObjectHandle][]byte{}}
 	if err := r.start(from, to); err != nil {
 		r.close()
 		return nil, fmt.Errorf("rewrap: %w", s.link.fault(err))
@@ -100,6 +102,10 @@ func (r *rewrapping) load(from, to *hsm.Master) error {
 	if err := r.to.load(r.link, to, targets, usage(p11.CKA_WRAP).with(r.link.pad.only()), nil, false, own); err != nil {
 		return err
 	}
+	var err error
+	if r.from.info.Check, err = from.Check(); err != nil {
+		return err
+	}
 	return errors.Join(r.attack(r.from.wrap, from.Wrap), r.attack(r.from.export, from.WrapExport))
 }
 
@@ -109,6 +115,7 @@ func (r *rewrapping) attack(handle p11.ObjectHandle, kek []byte) error {
 	if err != nil {
 		return err
 	}
+	r.canaries[handle] = blob
 	m := r.link.token.module
 	var o p11.ObjectHandle
 	err = r.link.withRoom(r.work, func(w p11.SessionHandle) (err error) {
@@ -151,7 +158,9 @@ func (r *rewrapping) Rewrap(ctx context.Context, k hsm.WrappedKey) (hsm.WrappedK
 	defer r.mu.Unlock()
 	out, err := r.onGoodSession(func() (out hsm.WrappedKey, err error) {
 		err = r.link.withRoom(r.work, func(p11.SessionHandle) (err error) {
-			out, err = r.rewrap(ctx, a, k)
+			if out, err = r.rewrap(ctx, a, k); !isInconclusive(ctx, err) { // a damaged master rejects good keys
+				err = cmp.Or(masterFault(ctx, r.checkFormer(k.Binding.Exportable)), err)
+			}
 			return err
 		})
 		return out, err
@@ -179,11 +188,10 @@ func (r *rewrapping) onGoodSession(f func() (hsm.WrappedKey, error)) (out hsm.Wr
 
 func (r *rewrapping) rewrap(ctx context.Context, a *algorithm, k hsm.WrappedKey) (out hsm.WrappedKey, err error) {
 	m := r.link.token.module
-	mac, err := m.hmac(r.work, p11.CKM_SHA256_HMAC, r.from.bind, hsm.BindingMessage(k.Binding, k.Blob), macSize)
-	if err != nil {
-		return out, fmt.Errorf("checking a binding: %w", err)
+	if err := checkBinding(r.formerMAC, k); err != nil {
+		return out, err
 	}
-	if n := len(k.Blob); !hmac.Equal(mac, k.MAC) || n < a.minBlob || n > a.maxBlob {
+	if n := len(k.Blob); n < a.minBlob || n > a.maxBlob {
 		return out, fmt.Errorf("%w: its binding", hsm.ErrWrappedKey)
 	}
 	object, err := r.unwrap(ctx, a, k)
@@ -210,6 +218,24 @@ func (r *rewrapping) rewrap(ctx context.Context, a *algorithm, k hsm.WrappedKey)
 	}
 	out.MAC, err = m.hmac(r.work, p11.CKM_SHA256_HMAC, r.to.bind, hsm.BindingMessage(out.Binding, out.Blob), macSize)
 	return out, err
+}
+
+func (r *rewrapping) formerMAC(message []byte) ([]byte, error) {
+	return r.link.token.module.hmac(r.work, p11.CKM_SHA256_HMAC, r.from.bind, message, macSize)
+}
+
+// checkFormer tests the keys of the former generation that open one key.
+func (r *rewrapping) checkFormer(exportable bool) error {
+	row, err := lookup(hsm.AES256GCM)
+	if err != nil {
+		return err
+	}
+	m, kek := r.link.token.module, r.from.kek(exportable)
+	object, err := m.ctx.UnwrapKey(r.work, r.link.pad.mechanism(), kek, r.canaries[kek], row.transitCopy())
+	if err != nil {
+		return fmt.Errorf("%w: %w", errAnswer, check("C_UnwrapKey", err))
+	}
+	return cmp.Or(m.destroyTransit(r.work, object), checkBindKey(r.formerMAC, r.from.info.Check.Bind))
 }
 
 // unwrap makes what can be wrapped again.

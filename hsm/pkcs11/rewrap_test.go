@@ -26,8 +26,9 @@ func TestRewrapLeavesNothing(t *testing.T) {
 		"End":  func(w hsm.Rewrapping) { w.End() },
 		"seal": func(hsm.Rewrapping) { _ = d.Seal(t.Context(), false) },
 		"loss": func(w hsm.Rewrapping) {
+			k := generate(t, d, hsm.AES256GCM)
 			d.fail(cUnwrapKey, p11.CKR_DEVICE_REMOVED, 0, 1)
-			_, err := w.Rewrap(t.Context(), generate(t, d, hsm.AES256GCM))
+			_, err := w.Rewrap(t.Context(), k)
 			is(t, "rewrapping on a lost device", err, hsm.ErrLost)
 			d.comesBack(t)
 		},
@@ -41,7 +42,7 @@ func TestRewrapLeavesNothing(t *testing.T) {
 		if moved, err = w.Rewrap(t.Context(), k); err != nil {
 			t.Fatal(err)
 		}
-		d.fail(cUnwrapKey, p11.CKR_WRAPPED_KEY_INVALID, 0, 1)
+		d.fail(cUnwrapKey, p11.CKR_WRAPPED_KEY_INVALID, 0, 2)
 		_, err = w.Rewrap(t.Context(), k)
 		is(t, "a blob that the device refuses", err, hsm.ErrWrappedKey)
 		wantObjects(t, d.Token, "while rewrapping", nodeObjects, masterObjects, rewrapObjects)

@@ -110,16 +110,18 @@ func (m *module) hmac(w p11.SessionHandle, mechanism uint, key p11.ObjectHandle,
 	return mac, err
 }
 
-// checkBinding is hsm.CheckBinding by the device. hsm.ErrWrappedKey.
-func (s *session) checkBinding(ctx context.Context, k hsm.WrappedKey) error {
-	want, err := s.mac(ctx, hsm.BindingMessage(k.Binding, k.Blob))
-	if err != nil {
-		return fmt.Errorf("checking a binding: %w", err)
+// checkBinding is hsm.CheckBinding by the device, which must reject a MAC twice. hsm.ErrWrappedKey.
+func checkBinding(compute macFunc, k hsm.WrappedKey) error {
+	for range 2 {
+		want, err := compute(hsm.BindingMessage(k.Binding, k.Blob))
+		if err != nil {
+			return fmt.Errorf("checking a binding: %w", err)
+		}
+		if hmac.Equal(want, k.MAC) {
+			return nil
+		}
 	}
-	if !hmac.Equal(want, k.MAC) {
-		return fmt.Errorf("%w: its binding", hsm.ErrWrappedKey)
-	}
-	return nil
+	return fmt.Errorf("%w: its binding", hsm.ErrWrappedKey)
 }
 
 // generate makes a key in the device, wraps it there and destroys it: only the blob and the public key come out. b is complete

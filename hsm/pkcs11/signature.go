@@ -4,7 +4,6 @@ package pkcs11
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 
 	k1 "github.com/decred/dcrd/dcrec/secp256k1/v4"
@@ -18,7 +17,7 @@ import (
 )
 
 // errSignature: a device made something that is no signature. It must not leave the node.
-var errSignature = errors.New("hsm/pkcs11: the device made a malformed signature")
+var errSignature = hsm.ErrSignature
 
 // encoder makes the signature of a scheme from r and s, as long as a coordinate each. digest and public are for schemes that name the key.
 type encoder func(scheme hsm.Scheme, r, s, digest, public []byte) ([]byte, error)

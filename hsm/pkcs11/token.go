@@ -133,6 +133,9 @@ func (t *Token) Generate(ctx context.Context, b hsm.Binding, exportable bool) (h
 	}
 	b.Generation, b.PublicKey, b.Exportable = s.info.Generation, nil, exportable
 	k, err := s.generate(ctx, a, b)
+	if err == nil {
+		err = s.checkMaster(ctx, exportable)
+	}
 	if err != nil {
 		return hsm.WrappedKey{}, fmt.Errorf("generating: %w", s.link.fault(err))
 	}

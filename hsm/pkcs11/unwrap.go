@@ -4,6 +4,7 @@ package pkcs11
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/ecdh"
 	"crypto/hmac"
@@ -24,7 +25,15 @@ func (s *session) unwrapKey(ctx context.Context, a *algorithm, k hsm.WrappedKey)
 	if err := s.info.Wraps(k); err != nil {
 		return nil, err
 	}
-	if err := s.checkBinding(ctx, k); err != nil {
+	r, err := s.unwrapBound(ctx, a, k)
+	if !isInconclusive(ctx, err) { // a damaged master rejects good keys
+		err = cmp.Or(s.checkMaster(ctx, k.Binding.Exportable), err)
+	}
+	return r, err
+}
+
+func (s *session) unwrapBound(ctx context.Context, a *algorithm, k hsm.WrappedKey) (*resident, error) {
+	if err := checkBinding(func(message []byte) ([]byte, error) { return s.mac(ctx, message) }, k); err != nil {
 		return nil, err
 	}
 	if n := len(k.Blob); n < a.minBlob || n > a.maxBlob {

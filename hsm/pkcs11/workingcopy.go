@@ -27,11 +27,12 @@ type workingCopy struct {
 	link      *link
 	algorithm *algorithm
 	public    []byte // in the form of hsm.ParsePublicKey; nil for secret keys
+	spki      []byte // the same key as it was bound
 }
 
 // adopt registers a copy. The caller is counted in. spki was checked with the binding.
 func (s *session) adopt(a *algorithm, r *resident, spki []byte) (*workingCopy, error) {
-	c := &workingCopy{Copy: s.Adopt(r.release), token: s.token, link: s.link, algorithm: a, resident: r}
+	c := &workingCopy{Copy: s.Adopt(r.release), token: s.token, link: s.link, algorithm: a, resident: r, spki: bytes.Clone(spki)}
 	if !a.isPair() {
 		return c, nil
 	}
@@ -90,8 +91,18 @@ func (c *workingCopy) Sign(ctx context.Context, in hsm.SignInput) (signature []b
 		signature, err = c.algorithm.sign(c.token.module.functions, w, c.object, in, c.public)
 		return err
 	})
-	return signature, err
+	if err != nil {
+		return nil, err
+	}
+	if c.algorithm.faultsRevealKey() && hsm.Verify(c.algorithm.id, in, c.spki, signature) != nil {
+		return nil, hsm.ErrSignature
+	}
+	return signature, nil
 }
+
+// faultsRevealKey reports whether a faulty signature can give the private key away: alone for RSA with the Chinese remainder
+// theorem, and together with the right signature for Ed25519, whose nonce repeats.
+func (a *algorithm) faultsRevealKey() bool { return a.keyType == p11.CKK_RSA || a.id == hsm.Ed25519 }
 
 // Encrypt implements keyuse.Key.
 func (c *workingCopy) Encrypt(ctx context.Context, plaintext, aad []byte) (sealed []byte, err error) {
