@@ -1,6 +1,10 @@
 package hsm
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/btcsuite/btcd/btcec/v2/schnorr"
+)
 
 // MaxChildDepth bounds the path from a wallet's key to the key that signs. Wallets use two steps.
 const MaxChildDepth = 8
@@ -21,14 +25,41 @@ type ChildInput struct {
 type WalletInput struct {
 	Plain SignInput   // an ordinary signature by the wallet's key itself, which any token with the algorithm can make
 	Child *ChildInput // if it is set, Plain is not used
+	// Signer is the public key that must verify Child's signature: a point of SEC 1, or the 32 bytes of a Taproot output key.
+	Signer []byte
 }
 
-// ForWallet asks for an ordinary ECDSA signature if that answers in, so that any token can make it.
-func (in ChildInput) ForWallet() WalletInput {
+// Verify checks a signature for in as the chain will. spki is the public key of the wallet itself. ErrVerify.
+func (in WalletInput) Verify(alg Algorithm, spki, signature []byte) error {
+	if in.Child == nil {
+		return Verify(alg, in.Plain, spki, signature)
+	}
+	verify := verifySecp256k1
+	if in.Child.Taproot {
+		verify = verifySchnorr
+	}
+	if !verify(SchemeECDSASHA256Recoverable, in.Signer, in.Child.Digest[:], signature) {
+		return ErrVerify
+	}
+	return nil
+}
+
+// verifySchnorr is the verification of BIP-340.
+func verifySchnorr(_ Scheme, x, digest, signature []byte) bool {
+	key, err := schnorr.ParsePubKey(x)
+	if err != nil {
+		return false
+	}
+	parsed, err := schnorr.ParseSignature(signature)
+	return err == nil && parsed.Verify(digest, key)
+}
+
+// ForWallet asks for an ordinary ECDSA signature if that answers in, so that any token can make it. See WalletInput.Signer for signer.
+func (in ChildInput) ForWallet(signer []byte) WalletInput {
 	if len(in.Path) == 0 && !in.Taproot {
 		return WalletInput{Plain: SignInput{Scheme: SchemeECDSASHA256Recoverable, Prehashed: true, Digest: in.Digest[:]}}
 	}
-	return WalletInput{Child: &in}
+	return WalletInput{Child: &in, Signer: signer}
 }
 
 // Validate returns ErrInput for a path that is too long, or that leads to a key which the xpub does not show.

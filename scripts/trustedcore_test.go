@@ -70,6 +70,7 @@ var mayImport = map[string]permits{
 
 // mayUseUnsafe includes cgo, which has the same power.
 var mayUseUnsafe = permits{
+	"hsm/soft/checksum.go":                   "reads the private fields of expanded keys, to find damage in them",
 	"hsm/pkcs11/calls.go":                    "calls a device's C module",
 	"cmd/internal/process/bootclock/libc.go": "reads CLOCK_BOOTTIME through the C library, which saves a system call",
 	"cmd/e2e/harness/clock.go":               "shares a counter with the processes of a test, and is not part of the program",
@@ -100,9 +101,14 @@ var unguarded = map[symbol]exception{
 	{"vault/guard", "Opens"}: {"unwraps a key and releases it unused", permits{
 		"cmd/internal/recovery/rehearse.go": "a rehearsal proves that a backup's keys open",
 		"vault/guard/master.go":             "Rewrap proves that its result opens",
+		"vault/guard/integrity.go":          "ProveNew proves that a new key opens",
 	}},
 	{"vault/guard", "Rewrap"}: {"returns a key wrapped under the new master, whatever its state", permits{
 		"vault/custody/seal/rotation.go": "a rotation rewraps every key",
+	}},
+	{"vault/guard", "ProveNew"}: {"opens a key that is not stored yet, and releases it unused", permits{
+		"vault/keys.go":   "generates keys",
+		"vault/import.go": "imports keys",
 	}},
 	{"vault/guard", "EncryptUnborn"}: {"encrypts with a key that is not in the catalog yet, and refuses any other", permits{
 		"vault/objects/objects.go": "one log entry carries a KMIP object and its key",
@@ -216,7 +222,9 @@ var plantedFiles = map[string]struct{ text, want string }{
 		var _ = guard.Opens`, "planted_caller.go calls guard.Opens"},
 	"vault/planted_interface.go": {`package vault
 		import ("context"; "MODULE/fsm")
-		var _ = interface{ EncryptUnborn(context.Context, fsm.KeyID, string, fsm.Material, []byte, []byte) ([]byte, error) }.EncryptUnborn`,
+		var _ = interface {
+			EncryptUnborn(context.Context, fsm.KeyName, fsm.KeyID, string, fsm.Material, []byte, []byte) ([]byte, error)
+		}.EncryptUnborn`,
 		"planted_interface.go calls guard.EncryptUnborn"},
 }
 

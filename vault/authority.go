@@ -242,7 +242,7 @@ func (a *Authority) nextKey(ctx context.Context, s *fsm.State) (fsm.KeyName, err
 	}
 	id := newKeyID()
 	name := fsm.KeyName(fsm.AuthorityKeys + uuid.NewString())
-	m, err := a.keys.generate(ctx, hsm.Binding{KeyID: string(id), Version: 1, Algorithm: hsm.ECDSAP256}, false)
+	m, err := a.keys.generate(ctx, name, hsm.Binding{KeyID: string(id), Version: 1, Algorithm: hsm.ECDSAP256}, false)
 	if err != nil {
 		return "", err
 	}
@@ -531,8 +531,8 @@ func (k ownKey) Sign(_ io.Reader, digest []byte, opts crypto.SignerOpts) (signat
 	if opts.HashFunc() != crypto.SHA256 {
 		return nil, errNotSHA256
 	}
-	_, err = k.guard.Use(k.ctx, k.use, func(ctx context.Context, key guard.Key, _ guard.Selected) (err error) {
-		signature, err = key.Sign(ctx, hsm.SignInput{Prehashed: true, Digest: digest})
+	_, err = k.guard.Use(k.ctx, k.use, func(ctx context.Context, key guard.Key, sel guard.Selected) (err error) {
+		signature, err = guard.SignVerified(ctx, key, sel, hsm.SignInput{Prehashed: true, Digest: digest})
 		return err
 	})
 	return signature, err

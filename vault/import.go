@@ -380,7 +380,7 @@ func (ks *Keys) spend(ctx context.Context, h *heldImport, q importQuery) (import
 	}
 	ks.imports.spend(h)
 	h.request, h.asked = q.RequestID, q.digest()
-	w, err := h.key.Import(ctx, b, q.Wrapped)
+	w, err := ks.guard.ProveNew(ctx, q.Name, func() (hsm.WrappedKey, error) { return h.key.Import(ctx, b, q.Wrapped) })
 	h.key.Destroy()
 	if err != nil {
 		h.failure = err.Error()

@@ -90,7 +90,7 @@ func (ks *Keys) Create(ctx context.Context, c policy.Principal, id fsm.RequestID
 		return fsm.Key{}, 0, err
 	}
 	keyID := newKeyID()
-	m, err := ks.generate(ctx, hsm.Binding{KeyID: string(keyID), Version: 1, Algorithm: n.Algorithm}, n.Exportable)
+	m, err := ks.generate(ctx, n.Name, hsm.Binding{KeyID: string(keyID), Version: 1, Algorithm: n.Algorithm}, n.Exportable)
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
@@ -133,14 +133,15 @@ func (ks *Keys) mayName(ctx context.Context, c policy.Principal, a fsm.Action, n
 // nextMaterial makes material for the next version of a key, exportable as long as the key is.
 func (ks *Keys) nextMaterial(ctx context.Context, s *fsm.State, k fsm.Key) (fsm.Version, fsm.Material, error) {
 	next := k.Versions[len(k.Versions)-1].Version + 1
-	m, err := ks.generate(ctx, hsm.Binding{KeyID: string(k.ID), Version: uint32(next), Algorithm: hsm.Algorithm(k.Algorithm)}, k.Exports(s.Classes().Record(k.Class)))
+	b := hsm.Binding{KeyID: string(k.ID), Version: uint32(next), Algorithm: hsm.Algorithm(k.Algorithm)}
+	m, err := ks.generate(ctx, k.Name, b, k.Exports(s.Classes().Record(k.Class)))
 	return next, m, err
 }
 
-// generate makes material in this node's token; b names key, version and algorithm.
-func (ks *Keys) generate(ctx context.Context, b hsm.Binding, exportable bool) (fsm.Material, error) {
+// generate makes material in this node's token, and proves that it opens; b names key, version and algorithm.
+func (ks *Keys) generate(ctx context.Context, name fsm.KeyName, b hsm.Binding, exportable bool) (fsm.Material, error) {
 	b.ClusterID = ks.plane.ClusterID()
-	w, err := ks.token.Generate(ctx, b, exportable)
+	w, err := ks.guard.ProveNew(ctx, name, func() (hsm.WrappedKey, error) { return ks.token.Generate(ctx, b, exportable) })
 	if err != nil {
 		return fsm.Material{}, fmt.Errorf("generating %s on node %s (%s): %w", b.Algorithm, ks.plane.Node, ks.model, err)
 	}

@@ -58,7 +58,7 @@ func (ks *Keys) makeOwn(ctx context.Context, name fsm.KeyName) error {
 		return nil
 	}
 	id := newKeyID()
-	m, err := ks.generate(ctx, hsm.Binding{KeyID: string(id), Version: 1, Algorithm: hsm.AES256GCM}, false)
+	m, err := ks.generate(ctx, name, hsm.Binding{KeyID: string(id), Version: 1, Algorithm: hsm.AES256GCM}, false)
 	if err != nil {
 		return err
 	}

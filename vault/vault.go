@@ -192,7 +192,7 @@ func New(cfg Config) (*Vault, error) {
 	g = guard.New(guard.Config{
 		Keys: cfg.Keys, Lease: cfg.Lease, Available: cfg.AvailableLease, WantAvailable: cfg.WantAvailableLease, Disputed: cfg.Disputed, Elapsed: cfg.Elapsed, Now: cfg.Now,
 		State: cfg.Replica.State, Unsealed: mayUse, CatchUp: v.Control.CatchUp,
-		CacheKeys: cfg.CacheKeys, ClusterID: v.Control.ClusterID,
+		CacheKeys: cfg.CacheKeys, ClusterID: v.Control.ClusterID, Logger: cfg.Logger,
 		Node: cfg.Node, Boot: cfg.Boot, Reserve: v.budgets.reserve, Background: v.Control.Background, Except: v.Crypto.recordException, Approve: v.Crypto.spendApproval, Uses: cfg.Usage, Forwarded: cfg.Forwarded,
 	})
 	v.budgets.guard, v.Crypto.guard = g, g
@@ -284,6 +284,11 @@ func (v *Vault) Run(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+// Integrity returns what this node's checks of keys have found: see guard.Guard's Damaged and Fault.
+func (v *Vault) Integrity() (damaged []guard.DamagedVersion, fault string) {
+	return v.Crypto.guard.Damaged(), v.Crypto.guard.Fault()
 }
 
 // react has every part start what a state demands. It never blocks.

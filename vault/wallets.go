@@ -32,7 +32,7 @@ func (ks *Keys) CreateWallet(
 	if imports {
 		made, err = ks.receive(ctx, importQuery{Caller: c, RequestID: id, Name: n.Name, Algorithm: n.Algorithm}, w)
 	} else {
-		made.Material, err = ks.generate(ctx, hsm.Binding{KeyID: string(made.ID), Version: 1, Algorithm: n.Algorithm}, false)
+		made.Material, err = ks.generate(ctx, n.Name, hsm.Binding{KeyID: string(made.ID), Version: 1, Algorithm: n.Algorithm}, false)
 	}
 	if err != nil {
 		return fsm.Result{}, err

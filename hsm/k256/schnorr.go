@@ -24,6 +24,9 @@ func (k *PrivateKey) Taproot() (*PrivateKey, error) {
 
 // SignSchnorr makes the 64-byte signature of BIP-340. Aux should be fresh random bytes, which protect against faults and side
 // channels; the nonce is safe without them.
+//
+// The caller must do the last step of BIP-340's signing, which is to verify the signature. guard.SignForWallet does that with the
+// key of the coin's script, and so also finds a wrong derivation, which a check with k itself would miss.
 func (k *PrivateKey) SignSchnorr(digest, aux [Size]byte) ([]byte, error) {
 	var d, nonce, s curve.Scalar
 	defer d.Zero()

@@ -20,7 +20,7 @@ func (g *Guard) attempt(ctx context.Context, req Request, do func(context.Contex
 			return Selected{}, err
 		}
 		used, err := do(ctx, first.selected())
-		if err != nil || isDead(used) || req.misses(used) {
+		if err != nil || isDead(used) || isFaulty(used) || req.misses(used) {
 			c.refund() // the HSM did nothing that counts
 		}
 		if err != nil {
@@ -88,11 +88,18 @@ func (g *Guard) lendOnce(ctx context.Context, sel Selected, use func(context.Con
 	}
 	defer release()
 	used = use(ctx, key, sel)
-	if isDead(used) {
+	if isDead(used) || isFaulty(used) {
 		g.cache.discard(cacheID(sel), key)
+	}
+	if isFaulty(used) {
+		used = g.reportFault(sel, used)
 	}
 	return used, nil
 }
+
+// isFaulty reports that a copy or its result has failed a check. The use is not repeated here, because this node's memory or
+// device is in doubt.
+func isFaulty(used error) bool { return used != nil && errors.Is(used, hsm.ErrIntegrity) }
 
 // isDead reports that a copy did nothing and never will.
 func isDead(used error) bool { return errors.Is(used, hsm.ErrHandle) || errors.Is(used, hsm.ErrSealed) }
@@ -104,17 +111,6 @@ func (g *Guard) open(ctx context.Context, sel Selected) (Key, func(), error) {
 			key, err = g.cfg.Keys.port.Open(ctx, k)
 			return err
 		})
-		return key, sel.explain(err)
+		return key, g.reportOpening(sel, err)
 	})
-}
-
-// explain adds the key's name to a token's refusal to unwrap it.
-func (sel Selected) explain(err error) error {
-	if !errors.Is(err, hsm.ErrWrappedKey) {
-		return err
-	}
-	if errors.Is(err, hsm.ErrMaterial) {
-		err = fmt.Errorf("%w; use a node with the kind of HSM that imported it", err)
-	}
-	return fmt.Errorf("key %s version %d: %w", sel.Key.Name, sel.Version.Version, err)
 }

@@ -114,6 +114,12 @@ func (g *Guard) repeat(ctx context.Context, b *Batch, req *Request, use func(con
 		b.Pause()
 		return false, nil
 	}
+	if isFaulty(used) {
+		c.refund()
+		g.cache.discard(cacheID(first.sel), b.key)
+		b.Pause()
+		return true, g.reportFault(first.sel, used)
+	}
 	if req.misses(used) {
 		c.refund()
 	}

@@ -8,8 +8,25 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 )
 
-// SignForWallet makes a wallet's signature with a key that Use has lent.
-func SignForWallet(ctx context.Context, k Key, in hsm.WalletInput) ([]byte, error) {
+// SignVerified signs with a key that Use has lent, and verifies the signature with the catalog's public key. hsm.ErrIntegrity.
+func SignVerified(ctx context.Context, k Key, sel Selected, in hsm.SignInput) ([]byte, error) {
+	return SignForWallet(ctx, k, sel, hsm.WalletInput{Plain: in})
+}
+
+// SignForWallet is SignVerified for a wallet, whose signer may be a child of the key. A wrong signature could reveal the key, and
+// would spend the wallet's limits on a transaction that the chain refuses.
+func SignForWallet(ctx context.Context, k Key, sel Selected, in hsm.WalletInput) ([]byte, error) {
+	signature, err := signUnverified(ctx, k, in)
+	if err != nil {
+		return nil, err
+	}
+	if in.Verify(hsm.Algorithm(sel.Key.Algorithm), sel.Version.PublicKey, signature) != nil {
+		return nil, hsm.ErrSignature
+	}
+	return signature, nil
+}
+
+func signUnverified(ctx context.Context, k Key, in hsm.WalletInput) ([]byte, error) {
 	if in.Child == nil {
 		return k.Sign(ctx, in.Plain)
 	}

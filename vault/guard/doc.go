@@ -17,6 +17,9 @@
 //
 // The uses of a Batch that differ only in their data share one record and one deciding check, after the last of them (batch.go).
 //
+// A token that fails an integrity check, and a stored key that does not open, are reported here (integrity.go). The working copy is
+// dropped, and the caller is told to try another node. No such finding seals the node or changes the state.
+//
 // It is not the state table (fsm.Permit) and not the roles (vault/policy); it is where they are asked, and where working copies
 // of keys are kept and dropped.
 //

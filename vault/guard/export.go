@@ -32,8 +32,8 @@ func (g *Guard) Export(ctx context.Context, req Request, to hsm.Recipient, recor
 				wrapped, err = exporter.Export(ctx, k, to)
 				return err
 			})
-			if err != nil {
-				return nil, sel.explain(err)
+			if err = g.reportOpening(sel, err); err != nil {
+				return nil, err
 			}
 			return record(ctx, sel), nil
 		})

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -84,6 +85,8 @@ type Config struct {
 	Forwarded func(ctx context.Context, class string, end uint64) error
 	// ClusterID goes into the binding of every wrapped key.
 	ClusterID func() string
+	// Logger is told of failed integrity checks; nil: nobody is.
+	Logger *slog.Logger
 }
 
 // Guard checks and lends.
@@ -94,6 +97,7 @@ type Guard struct {
 	ledger    *ledger
 	fences    fences
 	masters   masters
+	integrity integrity
 
 	graceEnded atomic.Bool
 }
@@ -106,7 +110,11 @@ func New(cfg Config) *Guard {
 	if cfg.WantAvailable == nil {
 		cfg.WantAvailable = func() {}
 	}
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
 	g := &Guard{cfg: cfg, cache: newCache(cfg.CacheKeys), decisions: newDecisions(), ledger: newLedger(cfg.Node, cfg.Boot)}
+	g.integrity.damaged = map[id]bool{}
 	for use := range cfg.Uses.Before {
 		g.ledger.remember(use)
 	}

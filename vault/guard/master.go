@@ -17,15 +17,22 @@ type masters struct {
 	former     uint32
 }
 
+// errRewrapped marks the hsm.ErrWrappedKey of a new wrap. The stored wrap is intact, because Rewrap has unwrapped it.
+var errRewrapped = errors.New("a rewrapped key does not open")
+
 // with calls use with the key as the open master wraps it.
 func (m *masters) with(ctx context.Context, k hsm.WrappedKey, use func(hsm.WrappedKey) error) (err error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	if m.rewrapping != nil && k.Binding.Generation == m.former {
+	rewraps := m.rewrapping != nil && k.Binding.Generation == m.former
+	if rewraps {
 		k, err = m.rewrapping.Rewrap(ctx, k)
 	}
 	if err == nil {
 		err = use(k)
+		if rewraps && errors.Is(err, hsm.ErrWrappedKey) {
+			err = fmt.Errorf("%w: %w", errRewrapped, err)
+		}
 	}
 	if errors.Is(err, hsm.ErrGeneration) { // the state that chose it is out of date, or this node is
 		return fmt.Errorf("%w: %w", ErrNoLease, err)
@@ -66,5 +73,5 @@ func (g *Guard) Rewrap(ctx context.Context, k hsm.WrappedKey) (out hsm.WrappedKe
 		out = k
 		return Opens(ctx, g.cfg.Keys, k)
 	})
-	return out, err
+	return out, g.reportRewrap(k, err)
 }

@@ -392,7 +392,7 @@ func TestOnlyAnIntactKeyOutsideTheCatalogEncryptsUnchecked(t *testing.T) {
 	n := newNode(t)
 	key := n.newKey("aes", hsm.AES256GCM, "")
 	encrypt := func(m fsm.Material) error {
-		_, err := n.guard.EncryptUnborn(t.Context(), key.ID, key.Algorithm, m, []byte("secret"), nil)
+		_, err := n.guard.EncryptUnborn(t.Context(), key.Name, key.ID, key.Algorithm, m, []byte("secret"), nil)
 		return err
 	}
 	want(t, encrypt(key.Material), nil)
@@ -412,7 +412,7 @@ func TestATokensRefusalIsPassedOn(t *testing.T) {
 		t.Errorf("a failed export: %v, with %d records", err, x.records)
 	}
 	withoutChildren := struct{ guard.Key }{}
-	_, err := guard.SignForWallet(t.Context(), withoutChildren, hsm.WalletInput{Child: &hsm.ChildInput{}})
+	_, err := guard.SignForWallet(t.Context(), withoutChildren, guard.Selected{}, hsm.WalletInput{Child: &hsm.ChildInput{}})
 	want(t, err, hsm.ErrUnsupported)
 }
 

@@ -2,6 +2,8 @@ package guard
 
 import (
 	"context"
+	"crypto/subtle"
+	"errors"
 	"fmt"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -10,7 +12,9 @@ import (
 
 // EncryptUnborn encrypts with a key that was just generated and is not in the catalog yet, so that one log entry can carry both the key
 // and what it protects. Such a key has no state or rights to check, and every other key is refused.
-func (g *Guard) EncryptUnborn(ctx context.Context, id fsm.KeyID, algorithm string, m fsm.Material, plaintext, aad []byte) ([]byte, error) {
+func (g *Guard) EncryptUnborn(ctx context.Context, name fsm.KeyName, id fsm.KeyID, algorithm string, m fsm.Material,
+	plaintext, aad []byte,
+) ([]byte, error) {
 	if g.cfg.State().KeyRecordByID(id) != nil {
 		return nil, fmt.Errorf("%w: key %s is in the catalog", ErrWrongKey, id)
 	}
@@ -22,8 +26,27 @@ func (g *Guard) EncryptUnborn(ctx context.Context, id fsm.KeyID, algorithm strin
 			return err
 		}
 		defer key.Release()
-		sealed, err = key.Encrypt(ctx, plaintext, aad)
-		return err
+		if sealed, err = key.Encrypt(ctx, plaintext, aad); err != nil {
+			return err
+		}
+		return checkDecrypts(ctx, key, sealed, plaintext, aad)
 	})
-	return sealed, err
+	if err != nil {
+		return nil, g.reportNew(name, err)
+	}
+	return sealed, nil
+}
+
+// checkDecrypts opens a ciphertext that will be the only copy of a client's key. A device does not check its own ciphertexts.
+func checkDecrypts(ctx context.Context, key Key, sealed, plaintext, aad []byte) error {
+	decrypt := key.Decrypt
+	if len(sealed) == hsm.LongNonceSize+len(plaintext)+hsm.TagSize { // the device has chosen its own nonce
+		decrypt = key.DecryptLongNonce
+	}
+	opened, err := decrypt(ctx, sealed, aad)
+	defer clear(opened)
+	if errors.Is(err, hsm.ErrVerify) || (err == nil && subtle.ConstantTimeCompare(opened, plaintext) != 1) {
+		return hsm.ErrCiphertext
+	}
+	return err
 }

@@ -423,7 +423,7 @@ func (s *signer) Sign(_ io.Reader, data []byte, opts crypto.SignerOpts) (signatu
 		if opts.HashFunc() != 0 {
 			in = hsm.SignInput{Scheme: schemes[at], Prehashed: true, Digest: data}
 		}
-		signature, err = key.Sign(ctx, in)
+		signature, err = guard.SignVerified(ctx, key, sel, in)
 		return err
 	})
 	if s.err != nil {

@@ -28,7 +28,7 @@ type Config struct {
 	NoteAddress func(serial string, from netip.Addr)
 	// NewKeyID returns the ID for a new key, and Generate makes its wrapped material in this node's token.
 	NewKeyID func() fsm.KeyID
-	Generate func(ctx context.Context, b hsm.Binding, exportable bool) (fsm.Material, error)
+	Generate func(ctx context.Context, name fsm.KeyName, b hsm.Binding, exportable bool) (fsm.Material, error)
 	// Written waits until a write is in force, and returns the key with the index of the state that it is from.
 	Written func(ctx context.Context, name fsm.KeyName, r fsm.Result) (fsm.Key, uint64, error)
 }
@@ -138,11 +138,12 @@ func (o *Store) seal(ctx context.Context, c *fsm.CreateObject, n NewObject) (err
 		digest := sha256.Sum256(secret)
 		c.Object.Digest = digest[:]
 	}
+	name := fsm.KeyName(c.Folder + "/" + cmp.Or(c.Object.Identifier, string(c.ID)))
 	binding := hsm.Binding{KeyID: string(c.ID), Version: 1, Algorithm: fsm.ObjectAlgorithm}
-	if c.Material, err = o.cfg.Generate(ctx, binding, false); err != nil {
+	if c.Material, err = o.cfg.Generate(ctx, name, binding, false); err != nil {
 		return err
 	}
-	c.Object.Sealed, err = o.cfg.Guard.EncryptUnborn(ctx, c.ID, fsm.ObjectAlgorithm, c.Material, secret, objectAAD)
+	c.Object.Sealed, err = o.cfg.Guard.EncryptUnborn(ctx, name, c.ID, fsm.ObjectAlgorithm, c.Material, secret, objectAAD)
 	return err
 }
 

@@ -169,10 +169,10 @@ func (k *Keeper) sign(ctx context.Context, j job) (signed Signed, _ error) {
 	if err := k.withdraw(ctx, j); err != nil {
 		return Signed{}, err
 	}
-	selected, err := k.guard.Use(ctx, j.use, func(ctx context.Context, key guard.Key, _ guard.Selected) (err error) {
+	selected, err := k.guard.Use(ctx, j.use, func(ctx context.Context, key guard.Key, sel guard.Selected) (err error) {
 		signatures := make([][]byte, len(j.Inputs))
 		for i, in := range j.Inputs {
-			if signatures[i], err = guard.SignForWallet(ctx, key, in); err != nil {
+			if signatures[i], err = guard.SignForWallet(ctx, key, sel, in); err != nil {
 				return err
 			}
 		}

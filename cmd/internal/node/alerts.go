@@ -68,6 +68,11 @@ func (n *node) facts() alert.Facts {
 	if hung := n.hung.Load(); hung != nil {
 		f.Hung = *hung
 	}
+	damaged, fault := n.vault.Integrity()
+	f.Fault = fault
+	for _, d := range damaged {
+		f.Damaged = append(f.Damaged, alert.DamagedVersion(d))
+	}
 	// A node that has started without a quorum may have no state, and is sealed all the same.
 	f.Sealed = !n.cfg.Witness && (!f.Complete || mastered && member && s.Standing(self) == fsm.StandingServing) && n.vault.Seal.Unsealed(s) != nil
 	unsealed := !n.cfg.Witness && n.vault.Seal.Unsealed(s) == nil

@@ -36,7 +36,8 @@ func (w *world) rotateWithRejections(node fsm.NodeID, rejects func() bool) {
 			c.Keys = guard.KeysOf(rejectingKeys{p.token, odd})
 		}
 	}
-	w.create(w.unsealed(3), "odd", hsm.Ed25519)
+	w.unsealed(3)
+	w.create(w.node("n2"), "odd", hsm.Ed25519) // a node does not store a key that its own HSM rejects
 	change := custodian.Change{NewMaster: true, Reason: "test"}
 	w.must(w.changesWith(custodian.Options{Script: true, NoWait: true}, change, w.holders()...))
 }

@@ -43,8 +43,9 @@ type FailedKey struct {
 	intact bool // this machine's token cannot use it, but another may
 }
 
-func failedKey(name fsm.KeyName, v fsm.Version, err error) FailedKey {
-	return FailedKey{name, v, err.Error(), errors.Is(err, hsm.ErrMaterial) || errors.Is(err, hsm.ErrUnsupported)}
+func failedKey(name fsm.KeyName, v fsm.KeyVersion, err error) FailedKey {
+	// HSMs differ in the foreign material that they accept. They all open what an HSM has generated, unless it is damaged.
+	return FailedKey{name, v.Version, err.Error(), v.Imported && errors.Is(err, hsm.ErrMaterial) || errors.Is(err, hsm.ErrUnsupported)}
 }
 
 // Rehearse opens a backup with custodians' shares, and each key in it, and uses none. Once there are enough shares all that this machine has of it goes, whatever happens.
@@ -154,8 +155,12 @@ func tryUnder(ctx context.Context, t token.Token, state *fsm.State, master *hsm.
 				if ctx.Err() != nil {
 					return ctx.Err()
 				}
+				if errors.Is(err, hsm.ErrIntegrity) {
+					return kind.New(kind.Unavailable, fmt.Sprintf("opening key %s version %d: %v", k.Name, v.Version, err),
+						map[string]string{kind.MetaTry: "rehearse on another machine or HSM; this failure says nothing about the backup"})
+				}
 				if err != nil {
-					done.Failed = append(done.Failed, failedKey(k.Name, v.Version, err))
+					done.Failed = append(done.Failed, failedKey(k.Name, v, err))
 					continue
 				}
 				done.Opened++
@@ -204,5 +209,6 @@ func (done Rehearsed) Err() error {
 	}
 	return kind.New(kind.NotVerified, fmt.Sprintf("%d key versions cannot be unwrapped; the first belongs to %s: %s",
 		len(damaged), damaged[0].Key, damaged[0].Error),
-		map[string]string{kind.MetaTry: "another backup, and save a new one now: conclave backup save FILE"})
+		map[string]string{kind.MetaTry: "find out whether any node can still use these keys, and keep your older backups: " +
+			"a new backup repeats the damage unless its node has an intact key; see: conclave help key-damaged"})
 }

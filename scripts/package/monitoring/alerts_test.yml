@@ -341,6 +341,8 @@ tests:
     input_series:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="restart-needs-custodians"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="module-hung"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="key-damaged"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="integrity-failed"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="shares-inconsistent"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="hsm-failing"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="disk-slow"}', values: 1+0x5}
@@ -395,6 +397,8 @@ tests:
         exp_samples:
           - {labels: '{alertname="ConclaveRestartNeedsCustodians"}', value: 1}
           - {labels: '{alertname="ConclaveModuleHung"}', value: 1}
+          - {labels: '{alertname="ConclaveKeyDamaged"}', value: 1}
+          - {labels: '{alertname="ConclaveIntegrityFailed"}', value: 1}
           - {labels: '{alertname="ConclaveSharesInconsistent"}', value: 1}
           - {labels: '{alertname="ConclaveHsmFailing"}', value: 1}
           - {labels: '{alertname="ConclaveDiskSlow"}', value: 1}

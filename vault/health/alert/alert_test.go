@@ -152,6 +152,8 @@ func TestEachRule(t *testing.T) {
 		"+dns-failing":              func(f *alert.Facts) { f.Unresolved = []string{"n2.example.com"} },
 		"+shares-inconsistent":      func(f *alert.Facts) { f.Shares = "share 3 does not fit" },
 		"+module-hung":              func(f *alert.Facts) { f.Hung = "a call has not returned" },
+		"+key-damaged":              func(f *alert.Facts) { f.Damaged = []alert.DamagedVersion{{Key: "ends", Version: 1}} },
+		"+integrity-failed":         func(f *alert.Facts) { f.Fault = "its signature does not verify" },
 		"+tree-differs":             func(f *alert.Facts) { f.OtherTree = true },
 		"+clock-wrong":              func(f *alert.Facts) { f.Clock = "the nodes' clocks are ahead" },
 		"+disk-full":                func(f *alert.Facts) { f.Disk = "full" },

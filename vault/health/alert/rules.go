@@ -43,6 +43,9 @@ type Facts struct {
 	Shares string
 	// Hung says that a call into the node's PKCS #11 module has not returned, and whether the node will exit.
 	Hung string
+	// Damaged are the stored versions that the node has failed to open. Fault describes the last check that its token has failed.
+	Damaged []DamagedVersion
+	Fault   string
 	// Node is the node that knows these facts. CPUShortage says how it is short of CPU time.
 	Node        fsm.NodeID
 	CPUShortage string
@@ -193,6 +196,12 @@ var Rules = []Rule{
 	{Name: ModuleHung, Severity: Critical,
 		Why: "it cannot use keys or accept connections until the call returns or the node restarts", Next: "conclave help devices",
 		what: func(f Facts) string { return f.Hung }},
+	{Name: KeyDamaged, Severity: Critical, Needs: overseers,
+		Why: "the node cannot use them, and what they protect is lost if no node or backup can", Next: "conclave help key-damaged",
+		find: damagedVersions, label: versionLabel, describe: counted("stored key version is", "stored key versions are", "damaged")},
+	{Name: IntegrityFailed, Severity: Critical,
+		Why: "the result was withheld, but the node's memory, processor or HSM is faulty", Next: "conclave help integrity-failed",
+		what: func(f Facts) string { return f.Fault }},
 	{Name: HSMFailing, Severity: Critical, Cluster: true,
 		Why: "that node cannot reliably use keys or accept connections", Next: "conclave help monitoring", what: failingHSMs},
 	{Name: DiskSlow, Severity: Warning, Cluster: true,
@@ -546,6 +555,8 @@ type Alert struct {
 	What  string   `cbor:"what" json:"what"`
 	// Causes is a digest of the dates that it announced, for the node's next process.
 	Causes uint64 `cbor:"-" json:"causes,omitempty"`
+	// Keys names the keys of an alert about one node, because the node that gathers a status cannot find them. See ForCaller.
+	Keys string `cbor:"keys,omitempty" json:"-"`
 
 	entries *findings // only on the node that raised it; a pointer keeps alerts comparable
 }

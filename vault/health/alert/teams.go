@@ -26,8 +26,11 @@ func ForCaller(s *fsm.State, who policy.Principal, merged, own []Alert) []Alert 
 		return merged
 	}
 	for i, a := range merged {
-		r := a.Rule()
-		merged[i].What += r.keyNames(r.entriesHere(s, own))
+		if r := a.Rule(); r.Cluster {
+			merged[i].What += r.keyNames(r.entriesHere(s, own))
+		} else {
+			merged[i].What += a.Keys
+		}
 	}
 	return merged
 }

@@ -150,6 +150,9 @@ func (w *Watch) look(ctx context.Context) {
 			s.alert = nil
 			w.cfg.Logger.Info("alert cleared", "alert", r.Name)
 		}
+		if s.alert != nil && entries != nil && !r.Cluster {
+			s.alert.Keys = r.keyNames(entries.all)
+		}
 	}
 	w.publish()
 }

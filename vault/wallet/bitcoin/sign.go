@@ -20,8 +20,10 @@ func (s *Spend) hash(script Script, coins txscript.PrevOutputFetcher) error {
 	for i, in := range s.Inputs {
 		var digest []byte
 		var err error
+		signer := in.key.PublicKey.SerializeUncompressed()
 		switch coin := coins.FetchPrevOutput(tx.TxIn[i].PreviousOutPoint); script {
 		case Taproot:
+			signer = coin.PkScript[2:] // the output key follows OP_1 and its length
 			digest, err = txscript.CalcTaprootSignatureHash(shared, in.sighash, tx, i, coins)
 		case Multisig:
 			digest, err = txscript.CalcWitnessSigHash(in.shared.script, shared, in.sighash, tx, i, coin.Value)
@@ -39,6 +41,7 @@ func (s *Spend) hash(script Script, coins txscript.PrevOutputFetcher) error {
 		signing := in.key.Signing([32]byte(digest))
 		signing.Taproot = script == Taproot
 		s.signings = append(s.signings, signing)
+		s.signers = append(s.signers, signer)
 	}
 	return nil
 }

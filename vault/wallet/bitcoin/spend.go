@@ -21,6 +21,7 @@ type Spend struct {
 
 	packet   *packet
 	signings []hsm.ChildInput
+	signers  [][]byte // the hsm.WalletInput.Signer of each input
 }
 
 // Input is a coin of the wallet.

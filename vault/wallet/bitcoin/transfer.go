@@ -42,8 +42,8 @@ func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
 	if t.Kind = fsm.KindTransfer; len(t.Payments) == 0 {
 		t.Kind = fsm.KindCancellation
 	}
-	for _, in := range spend.Signings() {
-		d.Inputs = append(d.Inputs, in.ForWallet())
+	for i, in := range spend.Signings() {
+		d.Inputs = append(d.Inputs, in.ForWallet(spend.signers[i]))
 	}
 	d.HasID = func(id string) bool { return id == spend.TxID }
 	d.Assemble = func(signatures [][]byte) (s chain.Signed, err error) {

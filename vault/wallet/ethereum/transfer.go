@@ -49,7 +49,7 @@ func (a account) decode(r chain.Request) (d decoded, err error) {
 	if err != nil {
 		return d, err
 	}
-	d.Inputs = []hsm.WalletInput{child.Signing(digest).ForWallet()}
+	d.Inputs = []hsm.WalletInput{child.ECDSAInput(digest)}
 	d.Reaches(child.Path)
 	if d.Command.Transfer.BySafe {
 		if r.ToPath != "" { // the limit for own addresses would let funds that need several signers pass to a single one

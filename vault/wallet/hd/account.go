@@ -65,6 +65,11 @@ func (c Child) Signing(digest [32]byte) hsm.ChildInput {
 	return hsm.ChildInput{ChainCode: c.chainCode, Path: c.Path, Digest: digest}
 }
 
+// ECDSAInput asks for this child's ECDSA signature, and names the public key that must verify it.
+func (c Child) ECDSAInput(digest [32]byte) hsm.WalletInput {
+	return c.Signing(digest).ForWallet(c.PublicKey.SerializeUncompressed())
+}
+
 // Extend makes an account of a newly generated key by drawing a chain code, and returns its stored form.
 func Extend(spki []byte, account Path) (string, error) {
 	a, err := NewAccount(spki, "", 0)

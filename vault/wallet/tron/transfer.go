@@ -48,7 +48,7 @@ func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
 		}
 		d.Reaches(own.Path)
 	}
-	d.Inputs = []hsm.WalletInput{sender.Signing(t.id()).ForWallet()}
+	d.Inputs = []hsm.WalletInput{sender.ECDSAInput(t.id())}
 	d.HasID = func(id string) bool { return id == fmt.Sprintf("%x", t.id()) }
 	d.Assemble = func(signatures [][]byte) (chain.Signed, error) { return t.assemble(signatures[0]) }
 	d.Warnings = t.warnings(rawData)
