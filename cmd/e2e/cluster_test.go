@@ -211,7 +211,7 @@ func (c *cluster) clean(t testing.TB) {
 		if err != nil {
 			t.Error(err)
 		}
-		for _, word := range []string{"panic:", "DATA RACE", "fatal error:"} {
+		for _, word := range append([]string{"panic:", "DATA RACE", "fatal error:"}, harness.FalseAlarms...) {
 			if strings.Contains(string(b), word) {
 				t.Errorf("%s broke (%s); the end of its log:\n%s", n.id, word, b[max(0, len(b)-4000):])
 			}

@@ -45,7 +45,7 @@ part_generated() { sha256sum --check --quiet scripts/generated.sum || { echo "ru
 # scripts/guarantees_test.go checks that they include the tests which the security model cites.
 core=(
   "$node" ./cmd/internal/commands ./cluster ./fsm ./hsm/pkcs11 ./hsm/soft ./hsm ./cluster/lease ./transport/pipeline
-  ./vault ./vault/uses ./vault/guard ./vault/policy ./vault/wallet ./vault/replica
+  ./vault ./vault/uses ./vault/guard ./vault/policy ./vault/wallet ./vault/replica ./vault/bitflip
   ./vault/custody/{ceremony,seal,backup} ./vault/audit/{journal,proof,usage}
 )
 

@@ -49,7 +49,7 @@ func (c *cluster) broke() (broken []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		for _, word := range []string{"panic:", "fatal error:", "DATA RACE"} {
+		for _, word := range append([]string{"panic:", "fatal error:", "DATA RACE"}, harness.FalseAlarms...) {
 			if strings.Contains(string(b), word) {
 				broken = append(broken, fmt.Sprintf("%s broke (%s): %s", n.id, word, n.log()))
 			}

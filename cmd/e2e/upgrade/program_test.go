@@ -108,6 +108,11 @@ func spawn(s shell, args ...string) process {
 		if _, err := p.Stop(harness.Patience); err != nil {
 			s.t.Error(err)
 		}
+		for _, alarm := range harness.FalseAlarms {
+			if strings.Contains(p.Output(), alarm) {
+				s.t.Errorf("%s has logged %s", p, alarm)
+			}
+		}
 		if s.t.Failed() {
 			s.t.Logf("%s ended with:\n%s", p, harness.Tail(debugLine.ReplaceAllString(p.Output(), "")))
 		}
