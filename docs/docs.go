@@ -28,12 +28,12 @@ var Contents = []Section{
 	{"Guides: audit", "guides", []string{"audit", "reports", "siem"}},
 	{"Guides: ceremonies", "guides", []string{"new-custodian", "unseal", "ceremonies"}},
 	{"Operations", "operations", []string{
-		"containers", "datacenters", "devices", "backup", "monitoring", "maintenance", "upgrade", "older-releases",
+		"containers", "datacenters", "devices", "backup", "monitoring", "maintenance", "upgrade", "older-releases", "leave",
 	}},
 	{"Incident runbooks", "operations", []string{"compromise", "repair", "recovery", "cluster-lost"}},
 	{"Reference", "reference", []string{
 		"commands", "settings", "action-names", "alert-conditions", "metrics", "exit-codes", "size-limits", "api",
-		"key-states", "policy-reference", "wallet-rules", "protocols", "vault-parameters", "log-formats",
+		"key-states", "policy-reference", "wallet-rules", "protocols", "vault-parameters", "log-formats", "stored-formats",
 	}},
 	{"Design", "design", []string{"architecture", "security-model", "trusted-core", "performance"}},
 }

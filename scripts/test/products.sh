@@ -24,6 +24,7 @@ openvpn_libraries='liblzo2-2:/usr/lib/*/liblzo2.so.2 libpkcs11-helper1:/usr/lib/
 openvpn_libraries+=' libnl-genl-3-200:/usr/lib/*/libnl-genl-3.so.200 libcap-ng0:/usr/lib/*/libcap-ng.so.0'
 x509_verifiers='gnutls-bin:certtool default-jdk-headless:javac libmbedtls-dev:/usr/include/mbedtls/x509_crt.h'
 mariadb_plugin=.cache/debian/usr/lib/mysql/plugin/hashicorp_key_management.so
+mariadb_server="mariadb-server-core:mariadbd mariadb-client-core:mariadb mariadb-plugin-hashicorp-key-management:$mariadb_plugin"
 tpm2_pkcs11='libtpm2-pkcs11-1:/usr/lib/*/pkcs11/libtpm2_pkcs11.so libtpm2-pkcs11-tools:tpm2_ptool tpm2-tools:tpm2_getrandom dbus-daemon'
 tpm2_pkcs11+=' libtss2-tcti-tabrmd0:/usr/lib/*/libtss2-tcti-tabrmd.so.0 libtss2-tcti-swtpm0:/usr/lib/*/libtss2-tcti-swtpm.so.0'
 
@@ -120,6 +121,9 @@ part ansible "Ansible's community.hashi_vault logs in, lists keys, encrypts and 
 part radosgw "Ceph's RADOS Gateway encrypts objects with a transit key, whose old version is then retired" \
   package=interop/vault tests="TestRadosGateway" install="jq $ceph_libraries" \
   unpack="radosgw ceph-mon ceph-osd ceph-base:monmaptool ceph-common:radosgw-admin"
+part leave "after the cluster is deleted, the manual's script, Vault's library, an API server, MariaDB and Tang read its data" \
+  package=interop/leave \
+  install="jq iproute2:ip clevis libhttp-parser2.9:/usr/lib/*/libhttp_parser.so.2.9 $hvac $boto3 $pykmip $mariadb_libraries" \
+  unpack="$mariadb_server tang-common:.cache/debian/usr/libexec/tangd"
 part mariadb "MariaDB reads its encrypted tables after a rotation, the loss of the leader, a restore and a retirement" \
-  package=interop/mariadb install="jq $mariadb_libraries" \
-  unpack="mariadb-server-core:mariadbd mariadb-client-core:mariadb mariadb-plugin-hashicorp-key-management:$mariadb_plugin"
+  package=interop/mariadb install="jq $mariadb_libraries" unpack="$mariadb_server"
