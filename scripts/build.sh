@@ -4,10 +4,10 @@
 #   ./scripts/build.sh FILE              static, for this machine; GOOS and GOARCH name another one
 #   CGO_ENABLED=1 ./scripts/build.sh FILE    with PKCS#11 devices, for machines with glibc
 #   GOFIPS140=v1.0.0 ./scripts/build.sh FILE    with Go's frozen FIPS 140-3 module: see conclave help reports
-#   ./scripts/build.sh FILE conclave-acme    the ACME server instead
+#   ./scripts/build.sh FILE conclave-acme    the ACME server instead, or likewise conclave-extract
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-[[ $# == 1 || ($# == 2 && $2 == conclave-acme) ]] || { sed -n '2,7s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2; }
+[[ $# == 1 || ($# == 2 && $2 =~ ^conclave-(acme|extract)$) ]] || { sed -n '2,7s/^# \{0,1\}//p' "${BASH_SOURCE[0]}" >&2; exit 2; }
 file=$1
 [[ $file == /* ]] || file=$PWD/$file
 export CGO_ENABLED=${CGO_ENABLED:-0}

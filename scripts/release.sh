@@ -80,7 +80,7 @@ if [ -z "$trial" ] || [ -n "${CONCLAVE_VULNDB:-}" ]; then
   say "known vulnerabilities"
   go build -modfile=scripts/tools/govulncheck/go.mod -o "$work/govulncheck" golang.org/x/vuln/cmd/govulncheck
   found=
-  for program in conclave conclave-acme; do
+  for program in conclave conclave-acme conclave-extract; do
     # In a program without symbols, all that its modules have would count.
     CGO_ENABLED=$([ $program = conclave ] && echo 1 || echo 0) go build -C "cmd/$program" -o "$work/symbols" .
     code=0
@@ -112,6 +112,7 @@ for kind in amd64 arm64 amd64_fips; do
   dir=$work/$name
   install -d "$dir"
   GOFIPS140=$module GOOS=linux GOARCH=$arch ./scripts/build.sh "$dir/conclave"
+  GOFIPS140=$module GOOS=linux GOARCH=$arch ./scripts/build.sh "$dir/conclave-extract" conclave-extract
   install -m 0644 README.md LICENSE SECURITY.md scripts/package/conclave.service scripts/package/node.yaml "$dir"
   install -m 0644 scripts/package/monitoring/{alerts.yml,dashboard.json} scripts/package/policy.yaml "$dir"
   cp -r "$work/docs/man1" "$work/docs/commands.md" "$dir"
@@ -127,9 +128,11 @@ for kind in {windows,darwin}_{amd64,arm64}; do
   install -m 0644 README.md LICENSE SECURITY.md "$work/docs/commands.md" "$dir"
   if [[ $kind == windows_* ]]; then
     GOOS=windows GOARCH=${kind#*_} ./scripts/build.sh "$dir/conclave.exe"
+    GOOS=windows GOARCH=${kind#*_} ./scripts/build.sh "$dir/conclave-extract.exe" conclave-extract
     pack_zip "$name"
   else
     GOOS=darwin GOARCH=${kind#*_} ./scripts/build.sh "$dir/conclave"
+    GOOS=darwin GOARCH=${kind#*_} ./scripts/build.sh "$dir/conclave-extract" conclave-extract
     cp -r "$work/docs/man1" "$dir"
     pack_tar "$name"
   fi
@@ -140,6 +143,7 @@ if wanted deb; then
   install -d "$work/bin"
   CGO_ENABLED=1 ./scripts/build.sh "$work/bin/conclave"
   CGO_ENABLED=0 ./scripts/build.sh "$work/bin/conclave-acme" conclave-acme
+  CGO_ENABLED=0 ./scripts/build.sh "$work/bin/conclave-extract" conclave-extract
   ./scripts/package/deb.sh "$work/bin" "$work/docs" "$PWD/$out/conclave_${version}_$(dpkg --print-architecture).deb"
 fi
 

@@ -3,7 +3,7 @@
 #
 #   ./scripts/package/deb.sh PROGRAMS DOCS FILE
 #
-# PROGRAMS has conclave and conclave-acme. DOCS has what "conclave docs" writes, with the manual pages compressed.
+# PROGRAMS has conclave, conclave-acme and conclave-extract. DOCS has what "conclave docs" writes, with the manual pages compressed.
 set -euo pipefail
 umask 022
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -17,7 +17,7 @@ maintainer='The Conclave authors <conclave@users.noreply.github.com>'
 arch=$(dpkg --print-architecture)
 root=$work/deb
 install -d "$root"/{DEBIAN,usr/bin,usr/lib/systemd/system,usr/lib/sysusers.d,usr/lib/tmpfiles.d,usr/share/doc/conclave,usr/share/man,usr/share/bash-completion/completions,usr/share/zsh/vendor-completions}
-install -m 0755 "$programs"/conclave{,-acme} "$root/usr/bin"
+install -m 0755 "$programs"/conclave{,-acme,-extract} "$root/usr/bin"
 install -m 0644 scripts/package/conclave{,-acme}.service scripts/package/conclave-renew@.{service,timer} "$root/usr/lib/systemd/system"
 install -m 0644 scripts/package/conclave.sysusers "$root/usr/lib/sysusers.d/conclave.conf"
 install -m 0644 scripts/package/conclave.tmpfiles "$root/usr/lib/tmpfiles.d/conclave.conf"

@@ -72,7 +72,7 @@ holds() { diff <(printf '%s\n' "$@" | sort) <(grep -v -e '/$' -e '/conclave-[a-z
 has_version() { env -i "$1" version | grep -x "version *$version" >/dev/null || die "$1 does not say its version: $(env -i "$1" version)"; }
 for kind in "${archives[@]}"; do
   name=conclave_${version}_linux_$kind arch=${kind%_fips}
-  tar -tzf "$name.tar.gz" | holds $name/{LICENSE,README.md,SECURITY.md,alerts.yml,commands.md,conclave,conclave.service,dashboard.json,man1/conclave.1.gz,node.yaml,policy.yaml}
+  tar -tzf "$name.tar.gz" | holds $name/{LICENSE,README.md,SECURITY.md,alerts.yml,commands.md,conclave,conclave-extract,conclave.service,dashboard.json,man1/conclave.1.gz,node.yaml,policy.yaml}
   tar -xzf "$name.tar.gz" -C "$dir"
   go version -m "$dir/$name/conclave" | grep -q "GOARCH=$arch" || die "$name has a program for another machine"
   [ "$arch" != "$(go env GOARCH)" ] || has_version "$dir/$name/conclave"
@@ -81,18 +81,18 @@ done
 for kind in "${clients[@]}"; do
   name=conclave_${version}_$kind
   if [[ $kind == windows_* ]]; then
-    unzip -Z1 "$name.zip" | holds $name/{LICENSE,README.md,SECURITY.md,commands.md,conclave.exe}
+    unzip -Z1 "$name.zip" | holds $name/{LICENSE,README.md,SECURITY.md,commands.md,conclave.exe,conclave-extract.exe}
     unzip -q "$name.zip" -d "$dir"
   else
-    tar -tzf "$name.tar.gz" | holds $name/{LICENSE,README.md,SECURITY.md,commands.md,conclave,man1/conclave.1.gz}
+    tar -tzf "$name.tar.gz" | holds $name/{LICENSE,README.md,SECURITY.md,commands.md,conclave,conclave-extract,man1/conclave.1.gz}
     tar -xzf "$name.tar.gz" -C "$dir"
   fi
-  [ "$(go version -m "$dir/$name"/conclave* | grep -cE "GOOS=${kind%_*}|GOARCH=${kind#*_}")" -eq 2 ] ||
+  [ "$(go version -m "$dir/$name"/conclave* | grep -cE "GOOS=${kind%_*}|GOARCH=${kind#*_}")" -eq 4 ] ||
     die "$name has a program for another machine"
 done
 deb=./conclave_${version}_$(dpkg --print-architecture).deb
 [ "$(dpkg-deb --field "$deb" Version)" = "${version/-/\~}" ] || die "the Debian package has version $(dpkg-deb --field "$deb" Version)"
-dpkg-deb --fsys-tarfile "$deb" | tar -t | holds ./usr/{bin/conclave{,-acme},lib/{systemd/system/conclave{{,-acme}.service,-renew@.{service,timer}},{sysusers,tmpfiles}.d/conclave.conf}} \
+dpkg-deb --fsys-tarfile "$deb" | tar -t | holds ./usr/{bin/conclave{,-acme,-extract},lib/{systemd/system/conclave{{,-acme}.service,-renew@.{service,timer}},{sysusers,tmpfiles}.d/conclave.conf}} \
   ./etc/needrestart/conf.d/conclave.conf ./usr/share/{lintian/overrides/conclave,doc/conclave/changelog.gz} \
   ./usr/share/{conclave/{alerts.yml,dashboard.json,policy.yaml},man/man1/conclave.1.gz,bash-completion/completions/conclave,zsh/vendor-completions/_conclave,doc/conclave/{README.md,SECURITY.md,commands.md,copyright,node.yaml}}
 lintian --fail-on error "$deb" >"$dir/log" 2>&1 || die "lintian: $(grep -v ^W: "$dir/log")"
@@ -103,6 +103,10 @@ dpkg-deb -x "$deb" "$dir/deb"
 read -ra start < <(sed -n 's/^ExecStart=//; T; s/ $OPTIONS//p' "$dir/deb/usr/lib/systemd/system/conclave-acme.service")
 env -i "$dir/deb${start[0]}" "${start[@]:1}" --authority a --template t --name localhost 2>"$dir/log" || true
 grep -q CONCLAVE_ADDR "$dir/log" || die "conclave-acme does not start as its unit says: $(cat "$dir/log")"
+
+vector=$a/cmd/conclave-extract/offline/testdata/post-quantum
+env -i "$dir/deb/usr/bin/conclave-extract" "$vector/backup" --share="$vector/"{bob,carol}.paper >"$dir/log" 2>&1 ||
+  die "conclave-extract does not open a backup: $(cat "$dir/log")"
 
 # The package's README refers only to what is installed.
 readme=$dir/deb/usr/share/doc/conclave/README.md
