@@ -19,6 +19,10 @@ var barrierless = []Action{ActionCreateObject, ActionImportObject,
 // Every test of this package finds out what a new command has forgotten.
 func init() {
 	audit = func(x *execution) {
+		if err := x.state.Damage(); err != nil && !damagedOnPurpose(x.state) {
+			panic(fmt.Sprintf("%s found that a stored record was changed in place, which would stop every node's snapshots: %v",
+				x.deed.Action, err))
+		}
 		if what := aboveLevel(x.state); what != "" {
 			panic(fmt.Sprintf("%s set %s at feature level %d: an older build could not read the snapshot",
 				x.deed.Action, what, x.state.FeatureLevel()))

@@ -27,42 +27,52 @@ type recordSum [16]byte
 // Baseline is all that WriteDelta needs of the earlier state: the position of each record, by its hash. It holds no key material.
 type Baseline struct{ positions map[recordSum]uint64 }
 
-// Baseline returns the baseline of this state.
+// Baseline returns the baseline of this state. If its records no longer have the state's Digest, that is Damage, and no delta is written.
 func (s *State) Baseline() *Baseline {
 	b, at := &Baseline{positions: make(map[recordSum]uint64, s.keys.Len())}, uint64(0)
-	s.summedRecords(func(sum recordSum, _ func() []byte) {
+	digest := newDigester()
+	s.summedRecords(&digest, func(_ byte, sum recordSum, _ func() []byte) {
 		b.positions[sum] = at
 		at++
 	})
+	s.checkDigest(&digest)
 	return b
 }
 
-// summedRecords visits the records in the order of a snapshot. It encodes a key only if asked, because the digest remembers their hashes.
-func (s *State) summedRecords(visit func(sum recordSum, framed func() []byte)) {
+// summedRecords visits the records in the order of a snapshot, and adds them to a digest. It encodes a key only if asked, because
+// Digest remembers their hashes.
+func (s *State) summedRecords(digest *digester, visit func(number byte, sum recordSum, framed func() []byte)) {
 	var f frame
-	encode := func(number byte, row any) bool { // any: as kind.scan yields it
-		b := f.of(number, row)
-		sum := sha256.Sum256(b)
-		visit(recordSum(sum[:]), func() []byte { return b })
+	visitEncoded := func(framed []byte) bool {
+		digest.add(framed)
+		sum := sha256.Sum256(framed)
+		visit(framed[frameSize], recordSum(sum[:]), func() []byte { return framed })
 		return true
 	}
-	encode(headerKind, s.header())
+	visitEncoded(s.framedHeader(&f))
 	for _, k := range kinds {
 		if k.number != keyKind {
-			k.scan(s, func(row any) bool { return encode(k.number, row) })
+			s.recordsOf(k, &f, visitEncoded)
 			continue
 		}
 		sums := make([]recordSum, 0, s.keys.Len()) // copied, so that a slow writer does not hold the digest's lock
-		s.parts.each(s, func(part *[32]byte) { sums = append(sums, recordSum(part[:])) })
+		s.parts.each(s, func(part *[32]byte) {
+			digest.addKeyHash(part)
+			sums = append(sums, recordSum(part[:]))
+		})
 		var room Key
 		for i, key := range s.keys.Values() {
-			visit(sums[i], func() []byte { return f.of(keyKind, key.unpack(&room)) })
+			visit(keyKind, sums[i], func() []byte { return s.framedKey(key, &f, &room) })
 		}
 	}
 }
 
-// WriteDelta streams the difference between the state of a baseline and this one.
+// WriteDelta streams the difference between the state of a baseline and this one. It makes the checks of WriteCheckedSnapshot, except
+// for the keys that have not changed, of which it writes no byte.
 func (s *State) WriteDelta(w io.Writer, since *Baseline) error {
+	if err := s.Damage(); err != nil {
+		return err
+	}
 	out := bufio.NewWriter(w) // it keeps the first error for Flush
 	var kept run
 	var f frame
@@ -72,8 +82,15 @@ func (s *State) WriteDelta(w io.Writer, since *Baseline) error {
 		}
 		kept = run{From: kept.From + kept.Count}
 	}
-	s.summedRecords(func(sum recordSum, framed func() []byte) {
-		switch at, had := since.positions[sum]; {
+	check := s.newReadBack()
+	s.summedRecords(&check.digest, func(number byte, sum recordSum, framed func() []byte) {
+		at, had := since.positions[sum]
+		// The backup's own check has decoded the unchanged records. Those of the small kinds are needed again, to check the changed ones.
+		checkedBefore := had && (number == useKind || number == ordinaryRequestKind)
+		if number != keyKind && !checkedBefore {
+			check.decode(framed())
+		}
+		switch {
 		case had && at == kept.From+kept.Count:
 			kept.Count++
 		case had && at > kept.From+kept.Count:
@@ -84,6 +101,9 @@ func (s *State) WriteDelta(w io.Writer, since *Baseline) error {
 			_, _ = out.Write(framed())
 		}
 	})
+	if err := check.finish(); err != nil {
+		return err
+	}
 	endRun()
 	_, _ = out.Write(make([]byte, 4)) // the end mark
 	return out.Flush()

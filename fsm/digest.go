@@ -1,7 +1,9 @@
 package fsm
 
 import (
+	"context"
 	"crypto/sha256"
+	"hash"
 	"sync"
 )
 
@@ -13,27 +15,115 @@ import (
 // for each of the others. Tombstones have one hash together, until there is another one.
 func (s *State) Digest() [32]byte {
 	s.digestOnce.Do(func() {
-		h := sha256.New()
-		h.Write(domain("state digest"))
+		d := newDigester()
 		var f frame
-		h.Write(f.of(headerKind, s.header()))
+		d.add(s.framedHeader(&f))
 		for _, k := range kinds {
 			switch k.number {
 			case keyKind:
-				s.parts.each(s, func(part *[32]byte) { h.Write(part[:]) })
-				continue
+				s.parts.each(s, d.addKeyHash)
 			case tombstoneKind:
-				h.Write(s.tombstones.digest())
-				continue
+				d.endTombstones(s.tombstones.digest())
+			default:
+				s.recordsOf(k, &f, func(framed []byte) bool {
+					d.add(framed)
+					return true
+				})
 			}
-			k.scan(s, func(row any) bool {
-				h.Write(f.of(k.number, row))
-				return true
-			})
 		}
-		h.Sum(s.digest[:0])
+		s.digest = d.sum()
 	})
 	return s.digest
+}
+
+// digester computes a Digest from records in the order of a snapshot.
+type digester struct {
+	all        hash.Hash
+	tombstones hash.Hash // nil once their hash is in all
+	keyHash    [32]byte  // room for add, which would otherwise allocate for each key
+}
+
+func newDigester() digester {
+	d := digester{all: sha256.New(), tombstones: sha256.New()}
+	d.all.Write(domain("state digest"))
+	return d
+}
+
+func (d *digester) add(framed []byte) {
+	switch number := framed[frameSize]; {
+	case number == keyKind:
+		d.keyHash = sha256.Sum256(framed)
+		d.addKeyHash(&d.keyHash)
+	case number == tombstoneKind:
+		d.tombstones.Write(framed[frameSize+1:])
+	case number < keyKind: // these kinds stand before the keys, and all others after the tombstones
+		d.all.Write(framed)
+	default:
+		d.endAddedTombstones()
+		d.all.Write(framed)
+	}
+}
+
+func (d *digester) addKeyHash(sum *[32]byte) { d.all.Write(sum[:]) }
+
+func (d *digester) endTombstones(sum []byte) {
+	d.all.Write(sum)
+	d.tombstones = nil
+}
+
+func (d *digester) endAddedTombstones() {
+	if d.tombstones != nil {
+		d.endTombstones(d.tombstones.Sum(nil))
+	}
+}
+
+func (d *digester) sum() [32]byte {
+	d.endAddedTombstones()
+	return [32]byte(d.all.Sum(nil))
+}
+
+// ComparableDigest is what replicas compare. Unlike Digest, it remembers no hash, so it sees a record that has changed in memory. It
+// also notes Damage. It takes about as long as a snapshot, and its only error is that of ctx.
+//
+// Only builds of one release agree on it.
+func (s *State) ComparableDigest(ctx context.Context) ([32]byte, error) {
+	all := sha256.New()
+	add := func(framed []byte) bool {
+		all.Write(framed)
+		return ctx.Err() == nil
+	}
+	var f frame
+	add(s.framedHeader(&f))
+	var use Use
+	for _, k := range kinds {
+		if k.number != useKind {
+			s.recordsOf(k, &f, add)
+			continue
+		}
+		s.uses.scan(func(stored *Use) bool {
+			use.copyWithoutEmptyLists(stored)
+			return add(f.of(useKind, &use))
+		})
+	}
+	return [32]byte(all.Sum(nil)), ctx.Err()
+}
+
+// copyWithoutEmptyLists removes a harmless difference of clusters that began at feature level 1: an account whose last block was
+// dropped is encoded on some nodes, and left out on those that have read it from a snapshot. It reuses the room of u's versions.
+func (u *Use) copyWithoutEmptyLists(from *Use) {
+	versions := append(u.Versions[:0], from.Versions...)
+	*u = *from
+	u.Versions = versions
+	u.Limited.dropEmptyList()
+	for i := range versions {
+		versions[i].Protected.dropEmptyList()
+	}
+}
+
+func (a *UseAccount) dropEmptyList() {
+	if len(a.Blocks) == 0 {
+		a.Blocks = nil
+	}
 }
 
 // keyParts remembers the hash of each key's form, in the order of the keys. A record that is the same pointer is the same record, so
@@ -62,7 +152,7 @@ func (p *keyParts) each(s *State, yield func(*[32]byte)) {
 		if len(old) > 0 && old[0].key == k {
 			fresh = append(fresh, old[0])
 		} else {
-			fresh = append(fresh, keyPart{k, sha256.Sum256(f.of(keyKind, k.unpack(&room)))})
+			fresh = append(fresh, keyPart{k, sha256.Sum256(s.framedKey(k, &f, &room))})
 		}
 		yield(&fresh[len(fresh)-1].part)
 		return true

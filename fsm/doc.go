@@ -16,7 +16,7 @@
 //	feature levels         level, levellist, levelneeds
 //	time and ids           clock, time, uuid
 //	the state              state, entities, table, sorted, keyindex, counts, codec, canonical, digest, snapshot, restoration, delta,
-//	                       keytable, storedkey, shortlist, requesttable, usetable
+//	                       keytable, storedkey, shortlist, requesttable, usetable, damage, readback
 //	the lifecycle log      event, tree, floor, anchor
 //	keys                   keys, keysettings, keystate, status, transitions, change, rotate, metadata, edits, import, export, copies,
 //	                       revocation

@@ -386,7 +386,9 @@ func (s *State) setKey(k Key) {
 	stored := storeKey(&k)
 	was, replaced := s.keys.Set(k.Name, stored)
 	s.byName.set(stored)
+	s.unsummed = append(s.unsummed, stored)
 	old := was.record()
+	stored.fromDamaged = !s.checkReplacedKey(was, old)
 	old.tally(s, -1)
 	k.tally(s, 1)
 	if !replaced {

@@ -17,6 +17,8 @@ var keyTable = kind{
 	},
 	read: reading((*restoration).restoreKey, func(s *restoration, k *Key) error {
 		stored := storeKey(k)
+		// The record is encoded again, because a snapshot that spells it in another way must not make it look damaged.
+		stored.setSum(s.state.scratchFrame.sumOfKey(k))
 		if _, twice := s.state.keys.Load(k.Name, stored); twice {
 			return invalid("it appears twice")
 		}

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// Machine applies entries to a working copy and publishes states. One goroutine calls Apply, Publish and Restore; any may
-// call State and Applied.
+// Machine applies entries to a working copy and publishes states. Any goroutine may call State and Applied;
+// one goroutine calls all other methods.
 type Machine struct {
 	work      *State
 	published atomic.Pointer[State]
@@ -45,6 +45,12 @@ func (m *Machine) Publish() *State {
 	return s
 }
 
+// LastIndex is the index of the last entry that was applied, published or not.
+func (m *Machine) LastIndex() uint64 { return m.work.applied }
+
+// Unpublished returns the state after the last entry that was applied, without making it visible to readers.
+func (m *Machine) Unpublished() *State { return m.work.copy() }
+
 // Apply applies one entry to the working copy, which nobody sees before Publish. Indexes must rise; one that does not is a
 // broken invariant of the caller and panics.
 //
@@ -66,6 +72,7 @@ func (m *Machine) Apply(index uint64, data []byte) (Result, []Event, error) {
 	m.work.advance(e.Time)
 	x := &execution{state: m.work, entry: e, deed: DeedOf(e.Command), index: index}
 	result := x.run()
+	m.work.sumNewRecords()
 	if x.stop != nil {
 		return Result{}, nil, fmt.Errorf("applying index %d: %w", index, x.stop)
 	}
@@ -131,6 +138,7 @@ func (m *Machine) Restore(r io.Reader) error {
 	if err != nil {
 		return err
 	}
+	s.damage = m.work.damage // memory that has failed once is not trusted again before a restart
 	m.work = s
 	m.Publish()
 	return nil

@@ -114,8 +114,11 @@ func ordinaryRequests(number byte) kind {
 				return yield(&row)
 			})
 		},
+		inOrder: func(s *State) bool {
+			return ascends(s.requests.ordinary.scan, func(r request) requestKey { return r.Key })
+		},
 		read: reading((*restoration).restoreRequest, func(s *restoration, r *request) error {
-			if s.state.requests.ordinary.set(*r) {
+			if !s.checksOnly && s.state.requests.ordinary.set(*r) {
 				return invalid("it appears twice")
 			}
 			return nil

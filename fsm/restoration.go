@@ -18,6 +18,9 @@ type restoration struct {
 	ids     []nameOf
 	dates   []dueEntry
 	ofClass map[string]int
+
+	// checksOnly leaves out of the state the kinds of which there may be millions. See readBack.
+	checksOnly bool
 }
 
 // nameOf is an entry of the state's names, with the first bytes of the id: they decide nearly every comparison, without a look at
@@ -172,6 +175,7 @@ func (s *restoration) finish() (*State, error) {
 	if err := s.index(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSnapshot, err)
 	}
+	s.state.sumNewRecords()
 	return s.state, s.coherent()
 }
 

@@ -50,15 +50,30 @@ func (s *State) header() *header {
 	}
 }
 
-// WriteSnapshot streams the state. It never blocks an apply: the state is immutable.
-func (s *State) WriteSnapshot(w io.Writer) error {
+// WriteSnapshot streams the state. It never blocks an apply: the state is immutable. It writes no record once there is Damage.
+func (s *State) WriteSnapshot(w io.Writer) error { return s.writeSnapshot(w, func([]byte) {}) }
+
+// writeSnapshot shows each record to observe before it writes it.
+func (s *State) writeSnapshot(w io.Writer, observe func(framed []byte)) error {
+	if err := s.Damage(); err != nil {
+		return err
+	}
 	sum := sha256.New()
 	buffered := bufio.NewWriterSize(w, 64<<10)
 	out := io.MultiWriter(buffered, sum)
 	write := func(b []byte) error { _, err := out.Write(b); return err }
 	err := write([]byte(snapshotMagic))
 	if err == nil {
-		err = s.records(write)
+		err = s.records(func(framed []byte) error {
+			observe(framed)
+			if err := s.Damage(); err != nil {
+				return err
+			}
+			return write(framed)
+		})
+	}
+	if err == nil {
+		err = s.Damage() // tombstones are checked after the last of them
 	}
 	if err == nil {
 		err = write(make([]byte, 4))
@@ -72,19 +87,54 @@ func (s *State) WriteSnapshot(w io.Writer) error {
 	return nil
 }
 
-// records yields the whole state, frame by frame. A frame is good until the next.
+// records yields the whole state, frame by frame. A frame is good until the next. It notes Damage, and leaves it to yield to stop.
 func (s *State) records(yield func([]byte) error) error {
 	var f frame
-	err := yield(f.of(headerKind, s.header()))
+	err := yield(s.framedHeader(&f))
 	for _, k := range kinds {
-		k.scan(s, func(row any) bool {
-			if err == nil {
-				err = yield(f.of(k.number, row))
-			}
+		if err != nil {
+			break
+		}
+		s.recordsOf(k, &f, func(framed []byte) bool {
+			err = yield(framed)
 			return err == nil
 		})
 	}
 	return err
+}
+
+func (s *State) framedHeader(f *frame) []byte {
+	framed := f.of(headerKind, s.header())
+	_ = s.CheckMaster() // it notes a difference; after the encoding, so that it covers these bytes
+	return framed
+}
+
+// recordsOf yields the frames of one kind, and compares the checksums of the kinds that have them.
+func (s *State) recordsOf(k kind, f *frame, yield func(framed []byte) bool) {
+	switch k.number {
+	case keyKind:
+		var room Key
+		s.keys.Scan(func(_ KeyName, key *storedKey) bool { return yield(s.framedKey(key, f, &room)) })
+	case tombstoneKind:
+		checksum, more := uint32(0), true
+		s.tombstones.records.Scan(func(_ KeyName, record string) bool {
+			framed := f.ofEncoded(tombstoneKind, record)
+			checksum ^= tombstoneSum(framed[frameSize+1:])
+			more = yield(framed)
+			return more
+		})
+		if more {
+			s.checkTombstones(checksum)
+		}
+	default:
+		k.scan(s, func(row any) bool { return yield(f.of(k.number, row)) }) // any is the type of the rows of a kind
+	}
+}
+
+func (s *State) framedKey(key *storedKey, f *frame, room *Key) []byte {
+	framed := f.of(keyKind, key.unpack(room))
+	s.checkKey(key, frameSum(framed))
+	return framed
 }
 
 // frame makes records in one buffer.
@@ -93,12 +143,30 @@ type frame struct {
 }
 
 func (f *frame) of(number byte, row any) []byte {
-	f.buf.Reset()
-	f.buf.Write(make([]byte, frameSize))
-	f.buf.WriteByte(number)
+	f.begin(number)
 	if err := encoding.MarshalToBuffer(row, &f.buf); err != nil {
 		panic(fmt.Sprintf("fsm: encoding %T: %v", row, err)) // a test encodes one of each kind
 	}
+	return f.end()
+}
+
+// ofEncoded takes the record as it is. The encoder would parse it, and fail if it is damaged.
+func (f *frame) ofEncoded(number byte, record string) []byte {
+	f.begin(number)
+	f.buf.WriteString(record)
+	return f.end()
+}
+
+// frameSum returns the checksum in a frame's head.
+func frameSum(framed []byte) uint32 { return binary.BigEndian.Uint32(framed[4:]) }
+
+func (f *frame) begin(number byte) {
+	f.buf.Reset()
+	f.buf.Write(make([]byte, frameSize))
+	f.buf.WriteByte(number)
+}
+
+func (f *frame) end() []byte {
 	b := f.buf.Bytes()
 	body := b[frameSize:]
 	if len(body) > maxRecord {

@@ -92,6 +92,12 @@ type State struct {
 	master     *Master    // nil before genesis
 	ceremonies []Ceremony // in the order they began, at most MaxCeremonies
 
+	// These fields find damage in memory: see damage.go.
+	damage       *atomic.Pointer[error] // shared with the other states of the machine
+	masterSum    masterSum
+	unsummed     []*storedKey // empty in a published state
+	scratchFrame frame        // unused in a published state
+
 	form       canonical                   // of the last event, kept for its room; only the machine's working copy has one
 	parts      *keyParts                   // shared with the other states of the machine
 	holding    *atomic.Pointer[holdAnswer] // see HeldSince
@@ -115,9 +121,9 @@ func init() { // not in the declaration: reading an object leads back to the lis
 		table(6, func(s *State) *sorted[string, *Class] { return &s.classes }, func(c *Class) string { return c.Name }, (*restoration).restoreClass),
 		keyTable,
 		tombstoneTable,
-		useRecords(8),
+		useRecords(useKind),
 		table(9, func(s *State) *sorted[uint64, *PendingBarrier] { return &s.barriers }, func(b *PendingBarrier) uint64 { return b.Index }, nil),
-		ordinaryRequests(10),
+		ordinaryRequests(ordinaryRequestKind),
 		table(11, func(s *State) *sorted[requestKey, *request] { return &s.requests.urgent }, func(r *request) requestKey { return r.Key }, (*restoration).restoreRequest),
 		table(13, func(s *State) *sorted[Actor, *Identity] { return &s.identities }, func(i *Identity) Actor { return i.ID }, nil),
 		table(14, func(s *State) *sorted[string, *ForeignAuthority] { return &s.foreign }, func(a *ForeignAuthority) string { return a.Name }, nil),
@@ -166,6 +172,7 @@ func newState() *State {
 	}
 	s.marks, s.holding = newSchedule(), new(atomic.Pointer[holdAnswer])
 	s.objects = newSorted[string, *Key]()
+	s.damage = new(atomic.Pointer[error])
 	for _, k := range kinds {
 		k.init(s)
 	}
@@ -174,6 +181,7 @@ func newState() *State {
 
 // copy costs the same however much the state holds.
 func (s *State) copy() *State {
+	s.sumNewRecords()
 	c := &State{
 		applied: s.applied, now: s.now, cluster: s.cluster, lastBarrier: s.lastBarrier, restriction: s.restriction, leftAvailable: s.leftAvailable, drained: s.drained, wrapped: s.wrapped, tree: s.tree,
 		heldDestructions: s.heldDestructions, silence: s.silence,
@@ -183,6 +191,7 @@ func (s *State) copy() *State {
 	}
 	c.marks, c.holding = s.marks.copy(), s.holding
 	c.objects, c.sampled = s.objects.copy(), s.sampled
+	c.damage, c.masterSum = s.damage, s.masterSum
 	for _, k := range kinds {
 		k.copy(s, c)
 	}

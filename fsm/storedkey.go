@@ -20,6 +20,11 @@ type storedKey struct {
 	first     packedVersion
 	extras    *keyExtras // nil if all are zero
 
+	// These fields find damage in memory: see damage.go.
+	sum         uint32 // the checksum of the record, once summed is set
+	summed      bool
+	fromDamaged bool // a command has made this record from a damaged one
+
 	mu   sync.Mutex
 	lent weak.Pointer[Key] // what record returned last
 }
@@ -158,11 +163,12 @@ func (p *storedKey) algorithm() string {
 
 func (p *packedVersion) unpack(v *KeyVersion) {
 	t := p.traits.Value()
+	blobEnd := min(max(t.blobBytes, 0), len(p.wrapped)) // a damaged length must reach the checksum, and not panic
 	*v = KeyVersion{
 		Version: t.version, State: t.state, Reason: t.reason, Generation: t.generation, MadeBy: t.madeBy,
 		Exportable: t.exportable, MadeInSoftware: t.madeInSoftware, Imported: t.imported,
 		CreatedAt: p.createdAt, ActivatedAt: p.activatedAt, ChangedAt: p.changedAt, ChangedIndex: p.changedIndex,
-		Blob: slices.Clip(p.wrapped[:t.blobBytes]), MAC: p.wrapped[t.blobBytes:],
+		Blob: slices.Clip(p.wrapped[:blobEnd]), MAC: p.wrapped[blobEnd:],
 	}
 }
 

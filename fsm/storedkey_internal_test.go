@@ -97,6 +97,7 @@ func TestNothingKeepsTheBlobOfADestroyedVersion(t *testing.T) {
 	blob := weak.Make(&v.Blob[0])
 	v.State, v.Blob, v.MAC, v.Destruction = StateDestroying, nil, nil, &Destruction{}
 	s.setKey(next)
+	s.sumNewRecords() // as after each entry
 	if runtime.GC(); blob.Value() != nil {
 		t.Error("the blob is still in memory")
 	}

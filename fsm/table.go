@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"reflect"
+	"slices"
 )
 
 // kind is one kind of object that the state keeps. Being listed in kinds is all it takes to be copied with the state, written to
@@ -14,12 +15,35 @@ type kind struct {
 	copy   func(from, to *State)
 	scan   func(s *State, yield func(row any) bool) // in an order that is the same on every node
 	read   func(s *restoration, record []byte) error
+	// inOrder reports whether the ids in the records ascend, as they do unless an id is damaged. It is nil if no restore sorts the
+	// records, or if they have checksums.
+	inOrder func(*State) bool
+}
+
+// ascends reports whether the ids of the rows that scan yields are in strictly ascending order.
+func ascends[K cmp.Ordered, V any](scan func(yield func(V) bool), id func(V) K) bool {
+	var last K
+	begun := false
+	for row := range scan {
+		next := id(row)
+		if begun && next <= last {
+			return false
+		}
+		last, begun = next, true
+	}
+	return true
 }
 
 // The digest remembers what it has hashed of these kinds, because there may be millions.
 const (
 	keyKind       = 7
 	tombstoneKind = 12
+)
+
+// There may be millions of these kinds too, and no other record refers to them.
+const (
+	useKind             = 8
+	ordinaryRequestKind = 10
 )
 
 // table is a kind whose objects are found by a key of their own. check, which may be nil, looks at an object that is read from a snapshot before
@@ -33,6 +57,7 @@ func table[K cmp.Ordered, V any](number byte, field func(*State) *sorted[K, *V],
 		scan: func(s *State, yield func(any) bool) {
 			(*field(s)).Scan(func(_ K, v *V) bool { return yield(v) })
 		},
+		inOrder: func(s *State) bool { return ascends(slices.Values((*field(s)).Values()), id) },
 		read: reading(check, func(s *restoration, v *V) error {
 			if _, twice := (*field(s.state)).Load(id(v), v); twice {
 				return invalid("it appears twice")

@@ -16,15 +16,21 @@ type tombstones struct {
 	records sorted[KeyName, string]
 	sum     *lazySum // of the records
 	latest  Time     // when the newest of their destructions was complete
+
+	checksum uint32 // see tombstoneSum
 }
 
-func (t tombstones) copy() tombstones { return tombstones{t.records.copy(), t.sum, t.latest} }
+func (t tombstones) copy() tombstones {
+	t.records = t.records.copy()
+	return t
+}
 
 // add takes a key's name and id from the record, in which they stand, so that they take no room of their own.
 func (t *tombstones) add(k *Key, record string) (_ KeyID, _ KeyName, twice bool) {
 	part := func(text string) string { i := strings.Index(record, text); return record[i : i+len(text)] }
 	name := KeyName(part(string(k.Name)))
-	_, twice = t.records.Load(name, record)
+	replaced, twice := t.records.Load(name, record)
+	t.checksum ^= tombstoneSum([]byte(replaced)) ^ tombstoneSum([]byte(record)) // the sum of no bytes is zero
 	t.sum = new(lazySum)
 	for _, v := range k.Versions {
 		t.latest = max(t.latest, v.destruction().DoneAt)
@@ -51,7 +57,7 @@ func unearthed(record string) *Key {
 var tombstoneTable = kind{
 	number: tombstoneKind,
 	row:    reflect.TypeFor[Key](),
-	init:   func(s *State) { s.tombstones = tombstones{newSorted[KeyName, string](), new(lazySum), 0} },
+	init:   func(s *State) { s.tombstones = tombstones{records: newSorted[KeyName, string](), sum: new(lazySum)} },
 	copy:   func(from, to *State) { to.tombstones = from.tombstones.copy() },
 	scan: func(s *State, yield func(any) bool) {
 		s.tombstones.records.Scan(func(_ KeyName, record string) bool { return yield(cbor.RawMessage(record)) })
@@ -105,6 +111,7 @@ func (k *Key) remains() Key {
 func (k *Key) bury(s *State) {
 	if was, living := s.keys.Delete(k.Name); living {
 		old := was.record()
+		s.checkReplacedKey(was, old)
 		s.byName.delete(k.Name)
 		for _, e := range s.Schedule().appendDues(nil, old) {
 			s.schedule.Delete(e)

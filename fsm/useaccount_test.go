@@ -41,5 +41,8 @@ func TestAnEmptiedAccountRestoresToItsDigest(t *testing.T) {
 		if agree := follower.Publish().Digest() == s.m.State().Digest(); agree != (level == 2) {
 			t.Errorf("level %d: a node that started from a snapshot agrees with one that did not: %t", level, agree)
 		}
+		if comparableDigest(t, follower.State()) != comparableDigest(t, s.m.State()) {
+			t.Errorf("level %d: the comparison of replicas reports a harmless difference", level)
+		}
 	}
 }

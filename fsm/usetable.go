@@ -66,6 +66,17 @@ func (t useTable) delete(id KeyID) {
 	t.full.Delete(id)
 }
 
+// scan yields the records in full. A record is valid only until the next.
+func (t useTable) scan(yield func(*Use) bool) {
+	var row Use
+	t.all.Scan(func(id KeyID, b briefUse) bool {
+		if b == (briefUse{}) {
+			return yield(t.limiting(id))
+		}
+		return yield(b.expand(&row, id))
+	})
+}
+
 // useRecords is the kind of State.uses. Its records are always in full.
 func useRecords(number byte) kind {
 	return kind{
@@ -74,16 +85,11 @@ func useRecords(number byte) kind {
 		init:   func(s *State) { s.uses = useTable{newSorted[KeyID, briefUse](), newSorted[KeyID, *Use]()} },
 		copy:   func(from, to *State) { to.uses = useTable{from.uses.all.copy(), from.uses.full.copy()} },
 		scan: func(s *State, yield func(any) bool) { // any is the type of the rows of a kind
-			var row Use // nobody keeps a row, so one serves for all
-			s.uses.all.Scan(func(id KeyID, b briefUse) bool {
-				if b == (briefUse{}) {
-					return yield(s.uses.limiting(id))
-				}
-				return yield(b.expand(&row, id))
-			})
+			s.uses.scan(func(u *Use) bool { return yield(u) })
 		},
+		inOrder: func(s *State) bool { return ascends(s.uses.scan, func(u *Use) KeyID { return u.Key }) },
 		read: reading((*restoration).restoreUse, func(s *restoration, u *Use) error {
-			if s.state.uses.set(u) {
+			if !s.checksOnly && s.state.uses.set(u) {
 				return invalid("it appears twice")
 			}
 			return nil

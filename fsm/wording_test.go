@@ -54,9 +54,10 @@ func wordingReaders(file *ast.File) (names []string) {
 // Refused requests are not remembered, and a change request stores only texts of its own.
 func TestTheWordingOfRefusalsStaysOutOfTheState(t *testing.T) {
 	allowed := []string{
-		"Error",    // of a refusal
-		"classify", // for the caller of Vet
-		"refused",  // makes a Result, which is stored only if it is no refusal
+		"Error",       // of a refusal
+		"classify",    // for the caller of Vet
+		"noteRefusal", // for the error of a backup
+		"refused",     // makes a Result, which is stored only if it is no refusal
 		// These quote refusals in the event that holds a key. That happens once, on the node that restores a backup, and no other node
 		// applies it again: the new epoch starts from a snapshot.
 		"repeat", "replayTransition",
