@@ -22,6 +22,7 @@ const (
 	SelfSignature      Feature = "SignRequest.scheme=openpgp-self-signature"
 	EitherRight        Feature = "ExplainRequest.action=key.withdraw-sign-off" // the right to destroy counts too
 	StorageChecks      Feature = "StatusRequest.check_hosts=true"              // it also checks the storage and the PIN
+	CompareReplicas    Feature = "StatusRequest.compare_replicas"
 )
 
 type release struct {
@@ -100,5 +101,8 @@ var releases = []release{
 		// Replies and values
 		RevokedAuthority, SelfSignature, EitherRight, StorageChecks,
 	}},
-	{"1.0", 6, nil},
+	{"1.0", 6, []Feature{
+		// Requests
+		CompareReplicas, "GetKeyRequest.brief",
+	}},
 }
