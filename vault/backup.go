@@ -74,6 +74,9 @@ func (b *Backups) Save(ctx context.Context, c policy.Principal, w io.Writer) (ba
 	if err != nil {
 		return backup.Manifest{}, err
 	}
+	if err := s.CheckRecords(); err != nil { // after the first byte, the client can no longer turn to another node
+		return backup.Manifest{}, b.explain(err)
+	}
 	m, err := b.write(ctx, s, alone, w)
 	if err == nil {
 		b.plane.Logger.Info("a client took a backup", "client", c.ID, "index", m.Index)
@@ -112,7 +115,7 @@ func (b *Backups) SaveRestrictions(ctx context.Context, w io.Writer, since uint6
 		return backup.Manifest{}, err
 	}
 	m, err := backup.WriteRestrictions(w, b.source(ctx, s, false), since)
-	return m, explained(err)
+	return m, b.explain(err)
 }
 
 // ErrUnvouched: nobody would believe a backup that this node wrote.
@@ -151,7 +154,7 @@ func (b *Backups) write(ctx context.Context, s *fsm.State, alone bool, w io.Writ
 	source := b.source(ctx, s, alone)
 	source.Settings = b.collectSettings(ctx, s)
 	m, err := backup.Write(untilDone{ctx, w}, source)
-	return m, explained(err)
+	return m, b.explain(err)
 }
 
 // untilDone ends a write with its context: a large state is written for a minute.
@@ -173,8 +176,10 @@ func (b *Backups) source(ctx context.Context, s *fsm.State, alone bool) backup.S
 	return backup.Source{State: s, Alone: alone, Log: log, Node: b.plane.Node, Identity: b.identity, Software: b.software, Now: b.now()}
 }
 
-func explained(err error) error {
+func (b *Backups) explain(err error) error {
 	switch {
+	case errors.Is(err, fsm.ErrDamaged):
+		return fmt.Errorf("node %s writes no backup until it restarts (conclave help state-damaged): %w", b.plane.Node, err)
 	case errors.Is(err, backup.ErrNoMaster):
 		return fmt.Errorf("%w: %w", control.ErrCeremony, err)
 	case errors.Is(err, backup.ErrLog):

@@ -325,6 +325,9 @@ func (cr *Crypto) Verify(ctx context.Context, c policy.Principal, name fsm.KeyNa
 		return s, err
 	})
 	if err == nil && !ok {
+		if err := cr.plane.CheckKey(name); err != nil { // a damaged public key would refuse every good signature
+			return Output{}, false, err
+		}
 		if scheme := otherScheme(ctx, alg, in, tried, signature); scheme != "" {
 			out.Warning = fmt.Sprintf("it is a valid signature by another scheme; verify it with --scheme %s", scheme)
 		}
@@ -464,6 +467,9 @@ func (cr *Crypto) candidates(req guard.Request) []fsm.Version {
 // PublicKey returns the public half of a version.
 func (cr *Crypto) PublicKey(ctx context.Context, c policy.Principal, name fsm.KeyName, n fsm.Version) (fsm.Key, fsm.KeyVersion, uint64, error) {
 	k, index, err := cr.plane.Key(ctx, c, name)
+	if err == nil {
+		err = cr.plane.CheckKey(name)
+	}
 	if err != nil {
 		return fsm.Key{}, fsm.KeyVersion{}, 0, err
 	}

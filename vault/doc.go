@@ -19,6 +19,7 @@
 //	Tang      vault/tang               key uses for Clevis
 //	Calendar  vault/health/calendar    everything that ends; Calls reports which credentials are in use
 //	Misuse    vault/health/misuse      attempts that raise an alert, and decoys
+//	Replicas  vault/health/replicas    compares the records in the nodes' memory
 //	Uses      vault/uses               who has used a key; Dependants reports what speaks against retiring a version
 //	Keys      keys.go, keycheck.go, keyorder.go, import.go, export.go
 //	Crypto    crypto.go, public.go, ciphertext.go, exceptions.go: the use of keys; ownsecrets.go: for the cluster's own secrets

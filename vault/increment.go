@@ -28,7 +28,7 @@ func (b *Backups) SaveIncrement(ctx context.Context, w io.Writer, base *backup.B
 		return backup.Manifest{}, err
 	}
 	m, err := backup.WriteIncrement(untilDone{ctx, w}, b.source(ctx, s, false), base)
-	return m, explained(err)
+	return m, b.explain(err)
 }
 
 // EachEvent visits the events of the lifecycle log from a leaf up to a size.

@@ -45,6 +45,9 @@ func (cr *Crypto) encryptPublic(ctx context.Context, c policy.Principal, name fs
 		return Output{}, err
 	}
 	out, err := hsm.EncryptOAEP(hsm.Algorithm(s.Key.Algorithm), s.Version.PublicKey, in.Bytes)
+	if err := cr.plane.CheckKey(name); err != nil { // nobody could decrypt what a damaged public key has encrypted
+		return Output{}, err
+	}
 	if err != nil {
 		return Output{}, fmt.Errorf("%w: %w", control.ErrInvalid, err)
 	}
@@ -153,7 +156,7 @@ func (cr *Crypto) Encapsulate(ctx context.Context, c policy.Principal, name fsm.
 		return Encapsulated{}, err
 	}
 	shared, ciphertext, err := hsm.Encapsulate(hsm.Algorithm(s.Key.Algorithm), s.Version.PublicKey)
-	if err != nil {
+	if err = cmp.Or(cr.plane.CheckKey(name), err); err != nil {
 		return Encapsulated{}, err
 	}
 	cr.guard.CountPublic(ctx, c, fsm.OpEncapsulate, s)

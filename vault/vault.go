@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/health/calendar"
 	"github.com/conclave-vault/conclave/vault/health/misuse"
+	"github.com/conclave-vault/conclave/vault/health/replicas"
 	"github.com/conclave-vault/conclave/vault/health/topology"
 	"github.com/conclave-vault/conclave/vault/identity/access"
 	"github.com/conclave-vault/conclave/vault/identity/awscreds"
@@ -158,6 +159,7 @@ type Vault struct {
 	Misuse       *misuse.Monitor
 	Calendar     *calendar.Lister
 	Calls        *calendar.Calls
+	Replicas     *replicas.Comparer
 
 	Authority *Authority
 
@@ -217,6 +219,7 @@ func New(cfg Config) (*Vault, error) {
 	}
 	v.Calendar = calendar.NewLister(v.Control, cfg.Dates)
 	v.Calls = calendar.NewCalls(v.Control)
+	v.Replicas = replicas.New(v.Control, cfg.Version)
 	v.Members = members.New(members.Config{
 		Control: v.Control, Seal: v.Seal, Version: cfg.Version, ClusterAddr: cfg.ClusterAddr, APIAddr: cfg.APIAddr, GossipAddr: cfg.GossipAddr, Token: cfg.Token, Backups: cfg.Backups,
 		UsageTrouble: cfg.LogsTrouble, SyslogTrouble: cfg.SyslogTrouble, Alerts: cfg.Alerts,
@@ -225,6 +228,7 @@ func New(cfg Config) (*Vault, error) {
 		BeforeRaise:   v.beforeRaise,
 		CheckHost:     cfg.CheckHost,
 		Calls:         v.Calls,
+		Replicas:      v.Replicas,
 		Datacenter:    cfg.Datacenter,
 		Authority:     func(ctx context.Context) (*pki.Authority, error) { return v.Authority.forClients(ctx) },
 	})
@@ -276,7 +280,7 @@ func (v *Vault) Run(ctx context.Context) error {
 	g.Go(func() error { return v.Calls.Run(ctx) })
 	g.Go(func() error { return v.Uses.Run(ctx) })
 	for _, run := range []func(context.Context) error{
-		v.Seal.Run, v.Record.Run, v.Record.RunFloor, v.due.run, v.eraser.run, v.budgets.run, v.graces.run,
+		v.Seal.Run, v.Record.Run, v.Record.RunFloor, v.due.run, v.eraser.run, v.budgets.run, v.graces.run, v.Replicas.Run,
 	} {
 		g.Go(func() error { return run(ctx) })
 	}

@@ -64,6 +64,11 @@ func TestEachWording(t *testing.T) {
 			s.Nodes[1].Fitness = &vaultpb.NodeFitness{DiskSlow: true, DiskLatency: durationpb.New(time.Second / 5)}
 		}, "n2 (now 200ms for an fsync)"},
 
+		"state-damaged": {func(s reply) { s.Alerts = []*vaultpb.Alert{{Name: "state-damaged", Node: "n2"}} }, "in the memory of n2;"},
+		"replicas-differ": {func(s reply) {
+			s.ReplicaComparison = &vaultpb.ReplicaComparison{Groups: []*vaultpb.ReplicaGroup{{Nodes: []string{"n1"}}, {Nodes: []string{"n2"}}}}
+		}, "[n1] and [n2]; the majority may be"},
+
 		"network-timers-short":   {func(s reply) { far(s); s.Nodes[0].Network = "lan" }, "50 ms or more away: n1;"},
 		"lease-too-short":        {func(s reply) { far(s); s.FeatureLevel, s.Nodes[0].AcrossSites = 2, true }, "at feature level 2"},
 		"datacenter-mislabelled": {func(s reply) { far(s); s.Nodes[0].Datacenter = "other" }, "same datacenter label: other;"},

@@ -31,7 +31,7 @@ func summaryOf(s *vaultpb.StatusReply) alert.Summary {
 		Keys: s.GetKeys(), KeysLeft: s.GetKeysLeft(), Names: s.GetKeys() + s.GetDestroyedKeys(), NamesLeft: s.GetNamesLeft(),
 		DrillsOverdue: len(s.GetDrillsOverdue()), Drained: drainedNodes(s),
 		Datacenters: len(datacenters), NeedsOne: len(s.GetNeededDatacenters()) > 0 || s.GetUnsealedDatacenter() != "",
-		Network: viewsOf(s), Labels: labelsOf(s), FeatureLevel: s.GetFeatureLevel(),
+		Network: viewsOf(s), Labels: labelsOf(s), FeatureLevel: s.GetFeatureLevel(), ReplicaGroups: replicaGroups(s),
 	}
 }
 
@@ -41,6 +41,7 @@ func clusterFacts(s *vaultpb.StatusReply, now time.Time) alert.Facts {
 	f.Sealed = !f.NoMaster && len(sealedNodes(s)) > 0
 	f.NoLease = !f.NoMaster && !f.Sealed && len(standing(s, "serving")) == 0
 	backup := newestBackup(s.GetNodes()).GetBackup()
+	f.RecordDamaged = len(damagedNodes(s)) > 0
 	f.BackupEvery, f.BackupAt = backup.GetEvery().AsDuration(), timeOf(backup.GetAt())
 	return f
 }

@@ -77,7 +77,7 @@ var wordings = slices.Concat([]wording{
 		return fmt.Sprintf("the latest backup of node %s failed: %s", n.GetId(), n.GetBackup().GetError())
 	}},
 	{condition: "backup-old", cluster: oldBackup},
-}, fitnessWordings, networkWordings)
+}, replicaWordings, fitnessWordings, networkWordings)
 
 // Condition is a row of alert.Rules that holds, and what the status says about it.
 type Condition struct {

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/health/alert"
+	"github.com/conclave-vault/conclave/vault/health/replicas"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -22,7 +23,8 @@ import (
 // Status implements vaultpb.ClusterServer.
 func (s clusterServer) Status(ctx context.Context, r *vaultpb.StatusRequest) (*vaultpb.StatusReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.StatusReply, error) {
-		st, err := s.vault.Members.StatusFor(ctx, c, members.StatusQuery{SkipDigests: r.GetSkipDigests(), CheckHosts: r.GetCheckHosts()})
+		query := members.StatusQuery{SkipDigests: r.GetSkipDigests(), CheckHosts: r.GetCheckHosts(), CompareReplicas: r.GetCompareReplicas()}
+		st, err := s.vault.Members.StatusFor(ctx, c, query)
 		if len(metadata.ValueFromIncomingContext(ctx, alert.NoticesHeader)) == 0 {
 			st.Alerts = slices.DeleteFunc(st.Alerts, alert.Alert.IsNotice)
 		}
@@ -40,8 +42,23 @@ func (s clusterServer) Status(ctx context.Context, r *vaultpb.StatusRequest) (*v
 			LeaseLength: period(st.Lease), RevocationWait: period(st.Wait), RevocationWaitLow: period(st.LowWait),
 			MayDecrypt: each(st.Graces, graceToPB), NeededDatacenters: st.NeededDatacenters, UnsealedDatacenter: st.UnsealedDatacenter,
 			Keys: uint64(st.Keys.Living), KeysLeft: uint64(st.Keys.Left()), DestroyedKeys: uint64(st.Keys.Destroyed), NamesLeft: uint64(st.Keys.NamesLeft()),
+			ReplicaComparison: comparisonToPB(st.Replicas.Last), ComparingSince: stamp(st.Replicas.Running),
 		}, err
 	})
+}
+
+func comparisonToPB(r *replicas.Result) *vaultpb.ReplicaComparison {
+	if r == nil {
+		return nil
+	}
+	c := &vaultpb.ReplicaComparison{BeganAt: stamp(r.Began), Index: r.Index, Compared: each(r.Compared, nodeName)}
+	for _, s := range r.Skipped {
+		c.Skipped = append(c.Skipped, &vaultpb.SkippedReplica{Node: string(s.Node), Why: s.Why})
+	}
+	for _, group := range r.Groups {
+		c.Groups = append(c.Groups, &vaultpb.ReplicaGroup{Nodes: each(group, nodeName)})
+	}
+	return c
 }
 
 // ListNodes implements vaultpb.ClusterServer.

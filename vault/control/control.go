@@ -177,6 +177,14 @@ func (p *Plane) Leads() bool { return p.Proposer.IsLeader() }
 // State is the newest that this node has applied.
 func (p *Plane) State() *fsm.State { return p.Replica.State() }
 
+// CheckKey returns fsm.ErrDamaged if this node's record of a key is damaged. Call it after a use of the public key, which no HSM checks.
+func (p *Plane) CheckKey(name fsm.KeyName) error {
+	if err := p.State().CheckKey(name); err != nil {
+		return fmt.Errorf("node %s: %w; call another node, and see: conclave help state-damaged", p.Node, err)
+	}
+	return nil
+}
+
 // Self is this node as a caller, for the cluster's own keys.
 func (p *Plane) Self(s *fsm.State) policy.Principal {
 	n, _ := s.Node(p.Node)

@@ -205,7 +205,7 @@ func NoNodeCan(failures []error) error {
 func TryAnother(err error) bool {
 	for _, target := range []error{
 		hsm.ErrUnsupported, hsm.ErrWrappedKey, hsm.ErrIntegrity, hsm.ErrSealed, ErrNotEnrolled, ErrImportKeys, guard.ErrNoLease,
-		guard.ErrUnavailable, ErrUnavailable, context.DeadlineExceeded,
+		guard.ErrUnavailable, ErrUnavailable, context.DeadlineExceeded, fsm.ErrDamaged,
 	} {
 		if errors.Is(err, target) {
 			return true

@@ -117,6 +117,7 @@ func (g *Guard) reportOpening(sel Selected, err error) error {
 	case errors.Is(err, errRewrapped): // after imports, because a device may rewrap foreign material that it cannot use
 		return g.reportFault(sel, fmt.Errorf("%w: %w", hsm.ErrIntegrity, err))
 	case errors.Is(err, hsm.ErrWrappedKey):
+		_ = g.cfg.State().CheckKey(sel.Key.Name) // it notes damage in memory, so that the alerts say whether a restart helps
 		if g.setDamaged(cacheID(sel), true) {
 			g.cfg.Logger.Error("a stored key is damaged", "key", sel.Key.Name, "version", sel.Version.Version, "err", err, "next", helpDamaged)
 		}

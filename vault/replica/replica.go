@@ -42,6 +42,8 @@ type Replica struct {
 	had, recorded uint64
 	differs       atomic.Pointer[error]
 	trees         trees
+
+	wanted atomic.Pointer[capture] // see StateAt
 }
 
 var _ raft.BatchingFSM = (*Replica)(nil)
@@ -191,6 +193,7 @@ func (r *Replica) apply(l *raft.Log, events *[]fsm.Event) any {
 	if r.failed != nil {
 		return r.failed
 	}
+	before := r.machine.LastIndex()
 	result, caused, err := ApplyTo(r.machine, l.Index, l.Data)
 	if bug, panicked := errors.AsType[*PanicError](err); panicked {
 		r.cfg.Logger.Error("a committed entry panicked", "index", l.Index, "panic", bug.Value, "stack", bug.Stack)
@@ -199,6 +202,7 @@ func (r *Replica) apply(l *raft.Log, events *[]fsm.Event) any {
 		return r.fail(fmt.Errorf("applying entry %d: %w", l.Index, err))
 	}
 	*events = append(*events, caused...)
+	r.captureIfWanted(before, l.Index)
 	return result
 }
 
@@ -241,10 +245,16 @@ func (r *Replica) fail(err error) error {
 	return err
 }
 
+// errDamaged replaces the state machine's error, which names a key, because anyone who may see the status reads why an erasure fails.
+var errDamaged = fmt.Errorf("%w, so it takes no snapshot until it restarts (conclave help state-damaged)", fsm.ErrDamaged)
+
 // Snapshot implements raft.FSM: it only takes the pointer.
 func (r *Replica) Snapshot() (raft.FSMSnapshot, error) {
 	if r.failed != nil {
 		return nil, r.failed
+	}
+	if r.State().Damage() != nil {
+		return nil, errDamaged
 	}
 	return &snapshot{state: r.State(), journal: r.cfg.Journal, fatal: r.cfg.Fatal}, nil
 }
@@ -274,6 +284,9 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 		s.fatal(fmt.Errorf("making the lifecycle log durable: %w", err))
 	} else {
 		err = s.state.WriteSnapshot(sink)
+	}
+	if errors.Is(err, fsm.ErrDamaged) {
+		err = errDamaged
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("writing a snapshot: %w", err), sink.Cancel())

@@ -1,6 +1,7 @@
 package wallet
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -140,8 +141,8 @@ func (k *Keeper) account(w Wallet) (account, error) {
 		return account{}, fmt.Errorf("%w: wallet %s is being destroyed", guard.ErrKeyState, w.Key.Name)
 	}
 	a, err := openAccount(w.Account, public, w.Range(), w.Rules.Descriptor)
-	if err != nil {
-		return a, err
+	if err = cmp.Or(k.plane.CheckKey(w.Key.Name), err); err != nil { // a damaged public key gives addresses that nobody can spend from
+		return account{}, err
 	}
 	if len(k.accounts) >= fsm.MaxWallets { // some are of wallets that were destroyed
 		clear(k.accounts)

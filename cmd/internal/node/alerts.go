@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/node/datadir"
@@ -35,8 +36,14 @@ func (n *node) hasBackedUp() bool {
 func (n *node) newAlerts() *alert.Watch {
 	cfg := alert.Config{File: filepath.Join(n.cfg.DataDir, datadir.AlertsFile), Logger: n.log}
 	cpu := cpuwait.Meter{Root: os.DirFS("/"), Process: "self"}
+	logDamage := sync.OnceFunc(func() { // an alert's text may not name the key
+		n.log.Error("this node saves no snapshot or backup until it restarts", "err", n.replica.State().Damage())
+	})
 	cfg.Facts = func() alert.Facts {
 		f := n.facts()
+		if f.RecordDamaged {
+			logDamage()
+		}
 		f.Node = fsm.NodeID(n.cfg.Node)
 		f.CPUShortage = cpu.Shortage(time.Now())
 		return f
@@ -64,6 +71,11 @@ func (n *node) facts() alert.Facts {
 	f.AddressConflict = n.addressConflict()
 	f.RefusedLeader = n.cluster.Usurped() != nil
 	f.Shares = n.vault.Seal.SharesTrouble()
+	f.RecordDamaged = s.Damage() != nil
+	compared := n.vault.Replicas.Report().Last
+	if f.NotCompared = compared == nil; compared != nil {
+		f.ReplicaGroups = compared.Groups
+	}
 	f.Summarised = n.usage.Summarised()
 	if hung := n.hung.Load(); hung != nil {
 		f.Hung = *hung

@@ -26,10 +26,24 @@ func (w *world) audit() {
 		}
 		return true
 	})
+	w.checkNoDamageIsReported()
 	w.stopAll()
 	for id, s := range states {
 		w.recompute(id, s.Tree())
 		w.usesOf(id)
+	}
+}
+
+// checkNoDamageIsReported fails for a false alarm: no crash, partition, upgrade or restore may look like damaged memory.
+func (w *world) checkNoDamageIsReported() {
+	w.t.Helper()
+	for _, p := range w.live() {
+		if err := p.replica.State().CheckRecords(); err != nil {
+			w.t.Errorf("%s: %v", p.id, err)
+		}
+		if last := p.vault.Replicas.Report().Last; last != nil && len(last.Groups) > 0 && !w.damagedOnPurpose {
+			w.t.Errorf("%s: the replicas differ: %+v", p.id, last)
+		}
 	}
 }
 

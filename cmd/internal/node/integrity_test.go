@@ -63,6 +63,7 @@ func TestAFailedCheckRaisesAnAlertAndTheNodeKeepsServing(t *testing.T) {
 			t.Error("only the node with the damaged record must fail")
 		}
 		w.wantAlertAbout("n2", alert.KeyDamaged, "(pay version 1)")
+		w.wantAlertAbout("n2", alert.StateDamaged, "memory")
 		for _, a := range faulty.alerts.Raised() {
 			if strings.Contains(a.What, "pay") {
 				t.Errorf("receivers get the key's name: %s", a.What)
@@ -76,5 +77,7 @@ func TestAFailedCheckRaisesAnAlertAndTheNodeKeepsServing(t *testing.T) {
 		w.awaitStatus("the alert clears", func(s *vaultpb.StatusReply, _ []*vaultpb.Alert) bool {
 			return len(alertNamed(s.GetAlerts(), alert.KeyDamaged)) == 0
 		})
+		w.stop("n2") // only a restart ends state-damaged
+		w.start("n2")
 	})
 }

@@ -80,6 +80,8 @@ type world struct {
 	mu    sync.Mutex
 	nodes map[fsm.NodeID]*process
 
+	damagedOnPurpose bool // the test has changed a record in a node's memory
+
 	reader atomic.Uint64 // how far a watch under way is
 }
 

@@ -81,7 +81,7 @@ func (r *Restoration) Rehearse(ctx context.Context, files []string) (done Rehear
 	if err := r.LogKeys.save(key, r.tell); err != nil {
 		return done, err
 	}
-	state, err := content.State()
+	state, err := readState(content)
 	if err != nil {
 		return done, err
 	}

@@ -38,6 +38,8 @@ type Restoration struct {
 	Network cluster.Network
 	// SettingsFile is the node's settings file, if Restore is to add the backup's settings to it.
 	SettingsFile string
+	// WaiveDigest makes a request that opens the backup without comparing its digest. Afterwards the request decides, not this field.
+	WaiveDigest bool
 
 	cfg   config.Config
 	token token.Token
@@ -237,6 +239,9 @@ func (r *Restoration) Propose(reason string, complete, rehearsal bool) (epoch.Re
 		return epoch.Request{}, fmt.Errorf("the HSM of this node (%s) cannot use %s, which keys in the backup need: use another HSM",
 			n.Device.HSM, strings.Join(lacks, ", "))
 	}
+	if r.WaiveDigest {
+		reason = epoch.WithWaiver(reason)
+	}
 	q := epoch.Request{Chain: r.saved.Rosters, Until: fsm.TimeOf(r.saved.Time), Generation: r.saved.Master.Generation, Rehearsal: rehearsal, Since: r.since(), Begin: fsm.BeginEpoch{
 		Epoch: r.latest() + 1, Base: r.saved.Index, Size: r.saved.Log.Size, Root: r.saved.Log.Root, Complete: complete, Known: r.known(), Files: r.files(), Reason: reason, Newcomer: &n,
 		Roster: nextRoster(r.saved.Rosters, n.RosterNode()), Expires: expiry(),
@@ -250,6 +255,9 @@ func (r *Restoration) Matches(q epoch.Request) bool { return q.Begin.Files == r.
 
 // same tells whether the custodians were asked for this backup.
 func (r *Restoration) same(q epoch.Request) error {
+	if r.WaiveDigest && !q.WaivesDigest() {
+		return errWaiverNotAsked
+	}
 	if !r.Matches(q) {
 		return errors.New("the custodians answered a request for another backup or other --log files: pass the same files, or make " +
 			"a new request")
@@ -306,6 +314,10 @@ func (r *Restoration) open(q epoch.Request, answers []epoch.Answer, also func(ce
 		return nil, nil, err
 	}
 	content, err := r.content(key)
+	if err == nil && q.WaivesDigest() {
+		content.WaiveDigest()
+		r.tell.of(DigestWaived{})
+	}
 	if err == nil && also != nil {
 		err = also(secret)
 	}
@@ -316,7 +328,7 @@ func (r *Restoration) open(q epoch.Request, answers []epoch.Answer, also func(ce
 func (r *Restoration) fill(
 	ctx context.Context, s *Survivor, content *backup.Content, signed fsm.BeginEpoch, key *ceremony.BackupIdentity,
 ) error {
-	state, err := content.State()
+	state, err := readState(content)
 	if err != nil {
 		return err
 	}

@@ -115,7 +115,7 @@ func (r *Restoration) openForWallets(names []fsm.KeyName, files []string) (state
 		return err
 	})
 	if err == nil {
-		state, err = content.State()
+		state, err = readState(content)
 	}
 	return state, master, err
 }

@@ -397,6 +397,20 @@ groups:
           summary: "disk-slow: revocations and elections may have to wait for that disk; CPU throttling can look the same."
           description: "Run conclave help monitoring."
 
+      - alert: ConclaveStateDamaged
+        expr: conclave_alert{name="state-damaged"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "state-damaged: the node saves no snapshot or backup, and erasures wait for it. A restart repairs it: restart one node at a time, after conclave node can-restart NODE."
+          description: "Run conclave help state-damaged."
+
+      - alert: ConclaveReplicasDiffer
+        expr: max by (job) (conclave_alert{name="replicas-differ"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "replicas-differ: at least one group has a damaged record, and that may be the majority; save and rehearse a backup from each group before you restart or replace a node."
+          description: "Run conclave help replicas-differ."
+
       - alert: ConclaveUsageLogSummarised
         expr: conclave_alert{name="usage-log-summarised"} == 1
         labels: {severity: warning}
@@ -727,7 +741,7 @@ groups:
           description: "Run conclave node undrain NODE."
 
       - alert: ConclaveUnlistedAlert
-        expr: max by (job, name, severity) (conclave_alert{name!~"no-node-serves|node-alone|node-gone|node-sealed|module-hung|key-damaged|integrity-failed|hsm-failing|disk-slow|tree-differs|disk-full|clock-wrong|usage-log-full|usage-log-summarised|usage-log-cut|logs-filling|receiver-behind|refusals-repeated|backup-failed|backup-old|keys-not-backed-up|node-certificate-ending|authority-ending|administrator-ending|clients-ending|approvers-ending|external-cas-ending|kmip-clients-ending|kmip-duplicate-names|aws-credentials-ending|aws-mac-keys-rotating|addresses-ending|host-certificate-ending|keys-ending|versions-ending-in-use|decryption-ending|decryption-ended|versions-running-out|keys-stolen-twins|issuers-ending|issuers-stopped|issuers-without-crl|issuers-same-subject|issuers-distrusted|rotations-overdue|steps-stuck|drills-overdue|renewals-blocked|reviews-overdue|approvals-waiting|master-exposed|shares-inconsistent|node-no-lease|consensus-trouble|restart-needs-custodians|keys-held|destruction-held|versions-kept|restriction-unheard|network-timers-short|lease-too-short|confirmations-ambiguous|datacenter-mislabelled|link-relayed|link-impaired|dns-failing|network-timers-long|node-restarted|master-missing|master-rotation-unfinished|keys-running-out|roster-outdated|administrator-renewal-due|backup-never|versions-ending|versions-ended|destruction-coming|destruction-done|keys-lapsed|clients-lapsed|identities-running-out|roots-ending|key-compromised|node-drained"}) == 1
+        expr: max by (job, name, severity) (conclave_alert{name!~"no-node-serves|node-alone|node-gone|node-sealed|module-hung|key-damaged|integrity-failed|hsm-failing|disk-slow|tree-differs|state-damaged|replicas-differ|disk-full|clock-wrong|usage-log-full|usage-log-summarised|usage-log-cut|logs-filling|receiver-behind|refusals-repeated|backup-failed|backup-old|keys-not-backed-up|node-certificate-ending|authority-ending|administrator-ending|clients-ending|approvers-ending|external-cas-ending|kmip-clients-ending|kmip-duplicate-names|aws-credentials-ending|aws-mac-keys-rotating|addresses-ending|host-certificate-ending|keys-ending|versions-ending-in-use|decryption-ending|decryption-ended|versions-running-out|keys-stolen-twins|issuers-ending|issuers-stopped|issuers-without-crl|issuers-same-subject|issuers-distrusted|rotations-overdue|steps-stuck|drills-overdue|renewals-blocked|reviews-overdue|approvals-waiting|master-exposed|shares-inconsistent|node-no-lease|consensus-trouble|restart-needs-custodians|keys-held|destruction-held|versions-kept|restriction-unheard|network-timers-short|lease-too-short|confirmations-ambiguous|datacenter-mislabelled|link-relayed|link-impaired|dns-failing|network-timers-long|node-restarted|master-missing|master-rotation-unfinished|keys-running-out|roster-outdated|administrator-renewal-due|backup-never|versions-ending|versions-ended|destruction-coming|destruction-done|keys-lapsed|clients-lapsed|identities-running-out|roots-ending|key-compromised|node-drained"}) == 1
         labels: {severity: "{{ $labels.severity }}"}
         annotations:
           summary: "A node has raised the alert {{ $labels.name }}, for which this file has no rule."

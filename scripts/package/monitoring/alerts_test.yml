@@ -343,6 +343,8 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="module-hung"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="key-damaged"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="integrity-failed"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="state-damaged"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="replicas-differ"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="shares-inconsistent"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="hsm-failing"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="disk-slow"}', values: 1+0x5}
@@ -399,6 +401,8 @@ tests:
           - {labels: '{alertname="ConclaveModuleHung"}', value: 1}
           - {labels: '{alertname="ConclaveKeyDamaged"}', value: 1}
           - {labels: '{alertname="ConclaveIntegrityFailed"}', value: 1}
+          - {labels: '{alertname="ConclaveStateDamaged"}', value: 1}
+          - {labels: '{alertname="ConclaveReplicasDiffer"}', value: 1}
           - {labels: '{alertname="ConclaveSharesInconsistent"}', value: 1}
           - {labels: '{alertname="ConclaveHsmFailing"}', value: 1}
           - {labels: '{alertname="ConclaveDiskSlow"}', value: 1}

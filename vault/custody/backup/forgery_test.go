@@ -247,7 +247,7 @@ func TestContentMustMatchItsManifest(t *testing.T) {
 	}{
 		{"encrypted again", "", false, appending()},
 		{"another index", otherState, true, func(d *draft) { set(d, "index", d.manifest.Index+1) }},
-		{"another digest", otherState, true, func(d *draft) { set(d, "state_digest", strings.Repeat("01", 32)) }},
+		{"another digest", "do not have the digest", true, func(d *draft) { set(d, "state_digest", strings.Repeat("01", 32)) }},
 		{"another retention point", otherState, true, func(d *draft) { set(d, "log_first_leaf", 1) }},
 		{"another checkpoint", otherState, true, func(d *draft) {
 			d.setCheckpoint(s.source.Identity, d.manifest.Cluster, fsm.Tree{Size: d.manifest.Log.Size})

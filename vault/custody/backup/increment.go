@@ -32,6 +32,9 @@ func (m Manifest) IsIncrement() bool { return m.Base != [32]byte{} }
 // WriteIncrement writes all that has changed since a backup: the records of the state that differ, and the events that came after it.
 // The two files together are a backup of the later state.
 func WriteIncrement(w io.Writer, s Source, base *Base) (Manifest, error) {
+	if err := s.State.Damage(); err != nil {
+		return Manifest{}, err
+	}
 	if master, _ := s.State.Master(); !bytes.Equal(master.Backup, base.recipient) {
 		return Manifest{}, errors.New("the master key has changed since the last backup, so the next one must be a full backup")
 	}

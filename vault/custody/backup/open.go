@@ -32,6 +32,10 @@ var (
 	ErrKey = errors.New("the custodians' shares are for a different master key than the backup")
 )
 
+// ErrDigest reports a file that is whole, but whose records do not have the digest in its manifest. Nodes of release 0.7 and earlier
+// wrote such files after a record was damaged in their memory.
+var ErrDigest = fmt.Errorf("%w: its records do not have the digest that its manifest names", ErrBackup)
+
 // File is a backup, or what was taken away since one, that was verified: whole, and as the node wrote it that Manifest names.
 type File struct {
 	file     *os.File
@@ -207,6 +211,16 @@ type Content struct {
 	base *Content // of an increment: the backup that it continues
 
 	floor fsm.Floor // of the state, once that was read
+
+	digestWaived bool
+}
+
+// WaiveDigest makes State accept records that do not have the manifest's digest. All other checks stay.
+func (c *Content) WaiveDigest() {
+	c.digestWaived = true
+	if c.base != nil {
+		c.base.WaiveDigest()
+	}
 }
 
 // Content opens the backup with the key that the custodians' shares lead to. ErrKey. It is good until the file is closed.
@@ -256,8 +270,11 @@ func (c *Content) State() (*fsm.State, error) {
 		return nil, err
 	}
 	m := c.file.manifest
-	if s.ClusterID() != m.Cluster || s.Applied() != m.Index || s.Tree() != m.Log || s.Digest() != m.Digest || s.Cluster().Floor.Leaf != m.First {
+	if s.ClusterID() != m.Cluster || s.Applied() != m.Index || s.Tree() != m.Log || s.Cluster().Floor.Leaf != m.First {
 		return nil, fmt.Errorf("%w: its state is not the one that its manifest names", ErrBackup)
+	}
+	if !c.digestWaived && s.Digest() != m.Digest {
+		return nil, ErrDigest
 	}
 	c.floor = s.Cluster().Floor
 	return s, nil

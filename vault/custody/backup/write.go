@@ -66,8 +66,13 @@ type Source struct {
 
 // Write writes a backup as a stream, and returns what its manifest says. It needs no master: a sealed node writes one as well. What was written is of no use if it
 // fails: a reader finds no end.
+//
+// It fails with fsm.ErrDamaged if the custodians could not restore what it wrote, and at once if the state has shown damage before.
 func Write(w io.Writer, s Source) (Manifest, error) {
-	return s.write(w, Manifest{}, map[string]func(io.Writer) error{stateName: s.State.WriteSnapshot, logName: s.writeLog})
+	if err := s.State.Damage(); err != nil {
+		return Manifest{}, err
+	}
+	return s.write(w, Manifest{}, map[string]func(io.Writer) error{stateName: s.State.WriteCheckedSnapshot, logName: s.writeLog})
 }
 
 // WriteRestrictions writes the restrictions made after a backup; since is the number of events in that backup's log. Who restores the backup applies them again, else revoked rights
@@ -110,6 +115,9 @@ func (s Source) write(w io.Writer, follows Manifest, contents map[string]func(io
 	if err != nil {
 		return Manifest{}, err
 	}
+	if _, err := decodeManifest(text); err != nil { // a program that takes backups does not verify them
+		return Manifest{}, fmt.Errorf("%w: the backup would not verify: %s", fsm.ErrDamaged, err.Error())
+	}
 	a := archive{zip: zip.NewWriter(w), at: s.Now.UTC()}
 	for _, name := range m.members() {
 		write := func(w io.Writer) error { _, err := w.Write(text); return err }
@@ -122,6 +130,11 @@ func (s Source) write(w io.Writer, follows Manifest, contents map[string]func(io
 		if err := a.add(name, write); err != nil {
 			return Manifest{}, fmt.Errorf("writing a backup: %w", err)
 		}
+	}
+	// Nobody could open a file that was encrypted to a damaged key. Other damage does not stop a file of restrictions, which has no
+	// records and keeps the last good backup safe to restore.
+	if err := s.State.CheckMaster(); err != nil {
+		return Manifest{}, err
 	}
 	sums, err := note.Sign(&note.Note{Text: a.sums.String()}, signer)
 	if err != nil {

@@ -230,6 +230,11 @@ func (r Request) Describe() string {
 	say := func(what, format string, args ...any) {
 		fmt.Fprintf(&out, "  %-13s%s\n", what, fmt.Sprintf(format, args...))
 	}
+	warnOfWaiver := func() {
+		if r.WaivesDigest() {
+			say("warning", "%s", WaiverWarning)
+		}
+	}
 	if len(r.Wallets) > 0 {
 		return r.describeWallets()
 	}
@@ -237,6 +242,7 @@ func (r Request) Describe() string {
 		fmt.Fprintf(&out, "This is a rehearsal: machine %s will open a backup of cluster %s, and check that every key in it can be "+
 			"decrypted\n", r.Node().ID, r.Roster().ClusterID)
 		say("with", "a backup, up to entry %d of %s", r.Begin.Base, r.Until)
+		warnOfWaiver()
 		say("effect", "none: nothing is restored, no key is used, and the cluster keeps running")
 		say("your share", "goes only to this machine. With enough shares, anyone who controls the machine can take the master key and every "+
 			"private key in the backup. The program wipes the shares at the end")
@@ -275,6 +281,7 @@ func (r Request) Describe() string {
 	fmt.Fprintf(&out, "Cluster %s will continue with only node %s, in epoch %d\n", r.Roster().ClusterID, r.Node().ID, r.Begin.Epoch)
 	say("why", "%s", quote.Block(r.Begin.Reason, 60, strings.Repeat(" ", 16))) // by whoever asks: it must not pass for a line of this program
 	say("with", "%s, up to entry %d of %s", from, r.Begin.Base, r.Until)
+	warnOfWaiver()
 	say("lost", "%s", lost)
 	say("other nodes", "%s", given)
 	say("keys", "%s", keys)

@@ -154,6 +154,8 @@ func TestEachRule(t *testing.T) {
 		"+module-hung":              func(f *alert.Facts) { f.Hung = "a call has not returned" },
 		"+key-damaged":              func(f *alert.Facts) { f.Damaged = []alert.DamagedVersion{{Key: "ends", Version: 1}} },
 		"+integrity-failed":         func(f *alert.Facts) { f.Fault = "its signature does not verify" },
+		"+state-damaged":            func(f *alert.Facts) { f.RecordDamaged = true },
+		"+replicas-differ":          func(f *alert.Facts) { f.ReplicaGroups = [][]fsm.NodeID{{"n1", "n2"}, {"n3"}} },
 		"+tree-differs":             func(f *alert.Facts) { f.OtherTree = true },
 		"+clock-wrong":              func(f *alert.Facts) { f.Clock = "the nodes' clocks are ahead" },
 		"+disk-full":                func(f *alert.Facts) { f.Disk = "full" },

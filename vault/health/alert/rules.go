@@ -41,6 +41,10 @@ type Facts struct {
 	RefusedLeader bool
 	// Shares describes the inconsistency that the node found when it combined the current shares.
 	Shares string
+	// RecordDamaged reports that a record in the node's memory has failed its check.
+	RecordDamaged bool
+	// NotCompared reports that this process does not know yet what the last comparison of the replicas found.
+	NotCompared bool
 	// Hung says that a call into the node's PKCS #11 module has not returned, and whether the node will exit.
 	Hung string
 	// Damaged are the stored versions that the node has failed to open. Fault describes the last check that its token has failed.
@@ -94,6 +98,8 @@ type Summary struct {
 	Network      []topology.View
 	Labels       map[fsm.NodeID]string
 	FeatureLevel uint32
+	// ReplicaGroups is empty unless replicas differ. The nodes of each group have equal records.
+	ReplicaGroups [][]fsm.NodeID
 }
 
 // Rule is a row of the table.
@@ -109,6 +115,8 @@ type Rule struct {
 	slow       bool               // it walks a table, so it is checked every slowEvery
 	read       func(*Facts)       // fills in from State the part of Summary that what needs; may be nil
 	what       func(Facts) string // the predicate: it describes the condition, or returns ""
+	// unknown reports that the node cannot judge yet, so the alert stays as its last process left it. It may be nil.
+	unknown func(Facts) bool
 	// gathered: it needs the answers of all nodes, so it is evaluated only for a status. Receivers and metrics do not have it.
 	gathered bool
 	// unanimous: a node knows only its own part, so the condition holds only if every node raises it. Receivers are not told.
@@ -171,6 +179,9 @@ const NoNodeServes = "no-node-serves"
 // TreeDiffers also explains in a status why a node has no leader.
 const TreeDiffers = "tree-differs"
 
+// StateDamaged and ReplicasDiffer are also worded by the status.
+const StateDamaged, ReplicasDiffer = "state-damaged", "replicas-differ"
+
 // ModuleHung is also shown as the node's error in a status.
 const ModuleHung = "module-hung"
 
@@ -212,6 +223,17 @@ var Rules = []Rule{
 		what: func(f Facts) string {
 			return cmp.Or(when(f.RefusedLeader, "committed history differs: the node has entries that an elected leader lacks"),
 				when(f.OtherTree, "committed history differs: the node's lifecycle log differs from that of the other nodes"))
+		}},
+	{Name: StateDamaged, Severity: Critical, Next: "conclave help state-damaged",
+		Why: "the node saves no snapshot or backup, and erasures wait for it. A restart repairs it: restart one node at a time, " +
+			"after conclave node can-restart NODE",
+		what: func(f Facts) string { return when(f.RecordDamaged, "a record in the node's memory is damaged") }},
+	{Name: ReplicasDiffer, Severity: Critical, Cluster: true, Next: "conclave help replicas-differ",
+		Why: "at least one group has a damaged record, and that may be the majority; save and rehearse a backup from each group " +
+			"before you restart or replace a node",
+		unknown: func(f Facts) bool { return f.NotCompared },
+		what: func(f Facts) string {
+			return when(len(f.ReplicaGroups) > 0, "the records differ between these groups of nodes: %s", DescribeGroups(f.ReplicaGroups))
 		}},
 	{Name: "disk-full", Severity: Critical, calm: 5 * time.Minute, Why: "on a full disk new keys are refused, and uses are not recorded", Next: "conclave help disk-full",
 		what: func(f Facts) string { return f.Disk }},
@@ -465,6 +487,19 @@ func readKeys(f *Facts) {
 func runningOut(f Facts) string {
 	return when(Scarce(f.Keys, f.KeysLeft) || Scarce(f.Names, f.NamesLeft),
 		"the cluster has room for %d more keys", min(f.KeysLeft, f.NamesLeft))
+}
+
+// DescribeGroups words groups of nodes as "[n1, n2] and [n3]".
+func DescribeGroups(groups [][]fsm.NodeID) string {
+	var texts []string
+	for _, group := range groups {
+		var names []string
+		for _, node := range group {
+			names = append(names, string(node))
+		}
+		texts = append(texts, "["+strings.Join(names, ", ")+"]")
+	}
+	return strings.Join(texts, " and ")
 }
 
 func named(what string, nodes []string) string {

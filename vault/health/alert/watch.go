@@ -120,7 +120,8 @@ func (w *Watch) look(ctx context.Context) {
 	f.dates = w.dates
 	for i, r := range Rules {
 		s, now := &w.rules[i], time.Now()
-		if !r.Watched() || r.Cluster && !f.Complete || now.Before(s.rests) {
+		cannotJudge := r.Cluster && !f.Complete || r.unknown != nil && r.unknown(f)
+		if !r.Watched() || cannotJudge || now.Before(s.rests) {
 			continue
 		}
 		if r.read != nil {

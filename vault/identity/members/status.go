@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/seal"
 	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/health/calendar"
+	"github.com/conclave-vault/conclave/vault/health/replicas"
 	"github.com/conclave-vault/conclave/vault/health/topology"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -31,6 +32,8 @@ type Config struct {
 	Seal    *seal.Keeper
 	Calls   *calendar.Calls
 	Version string // of the program, for status
+	// Replicas compares the nodes' states.
+	Replicas *replicas.Comparer
 	// BeforeRaise prepares for a feature level that every node understands. It may be nil.
 	BeforeRaise func(ctx context.Context, level uint32) error
 	// ClusterAddr and APIAddr are where this node is called now; the state is told if it says otherwise.
@@ -95,6 +98,8 @@ type StatusQuery struct {
 	SkipDigests bool `cbor:"skip_digests,omitempty"`
 	// CheckHosts asks for NodeStatus.HostChecks. Only administrators get them, because they name paths and weaknesses.
 	CheckHosts bool `cbor:"check_hosts,omitempty"`
+	// CompareReplicas begins a comparison. Only administrators may, because it costs every node a pass over its records.
+	CompareReplicas bool `cbor:"-"`
 }
 
 // HostCheck is what a node found when it checked one aspect of its machine or settings. See vaultpb.HostCheck.
@@ -200,6 +205,8 @@ type Status struct {
 	Lease, Wait, LowWait time.Duration
 	// Alerts are those of all nodes that the caller may see.
 	Alerts []alert.Alert
+	// Replicas has the last comparison of the nodes' states.
+	Replicas replicas.Report
 
 	// Of the master key: see fsm.Master.
 	PostQuantum      bool
@@ -236,7 +243,12 @@ func (k *Keeper) StatusFor(ctx context.Context, c policy.Principal, q StatusQuer
 		st.Drills = slices.DeleteFunc(s.Ceremonies().Drills(), func(d fsm.Drill) bool { return !d.Overdue(fsm.TimeOf(k.plane.Now())) })
 	}
 	maySeeDetails := policy.Authorize(s, c, fsm.SaveBackup, fsm.Resource{}) == nil
-	q.CheckHosts = q.CheckHosts && maySeeDetails && c.ID.Role() == fsm.RoleAdministrator
+	administers := maySeeDetails && c.ID.Role() == fsm.RoleAdministrator
+	q.CheckHosts = q.CheckHosts && administers
+	st.Replicas = k.cfg.Replicas.Report()
+	if q.CompareReplicas && administers {
+		st.Replicas = k.cfg.Replicas.Compare(ctx)
+	}
 	var disowned disowning
 	st.Nodes, disowned = k.askFor(ctx, s, q)
 	for _, n := range st.Nodes {

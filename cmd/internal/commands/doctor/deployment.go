@@ -22,6 +22,8 @@ type deployment struct {
 	members      []*vaultpb.Membership // of all groups
 	emulated     []string              // nodes with a PKCS #11 token that does not count as hardware, such as SoftHSM
 	unlimited    []string              // some of the keys whose class lets old versions stay active forever
+
+	compared *vaultpb.StatusReply // has the comparison of the replicas that this run asked for; nil if there was none
 }
 
 const (
@@ -33,6 +35,9 @@ const (
 
 func readDeployment(ctx context.Context, c *client.Client) (d deployment, err error) {
 	d.now = time.Now()
+	if d.compared, err = compareReplicas(ctx, c); err != nil { // first, so that the alerts below are not older than its result
+		return d, err
+	}
 	if d.status, err = c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true, CheckHosts: true}); err != nil {
 		return d, err
 	}

@@ -16,7 +16,7 @@ import (
 
 const productionHelp = "With --production, check the whole cluster of the current context instead, as an administrator. The report " +
 	"lists what production still needs, in the order in which to do it, and what the command cannot see. The exit code is 1 until " +
-	"every requirement is met or named in --accept. See: conclave help production"
+	"every requirement is met or named in --accept. It also has the nodes compare their records. See: conclave help production"
 
 // runProduction is `conclave doctor --production`.
 func runProduction(cmd *cobra.Command, env *cli.Env, accepted []string) error {
@@ -47,6 +47,7 @@ const (
 	stateAccepted state = "accepted"
 	stateMissing  state = "missing"
 	stateUnseen   state = "cannot see" // a node did not report; this is not taken as a pass
+	stateSkipped  state = "skipped"    // the check could not be made this time, which shows no fault
 )
 
 // finding is the result of checking one requirement.

@@ -50,6 +50,7 @@ func ready(t *testing.T) *deployment {
 		d.status.Nodes = append(d.status.Nodes, n)
 	}
 	d.status.Alerts = []*vaultpb.Alert{{Name: "approvals-waiting"}}
+	d.compared = &vaultpb.StatusReply{ReplicaComparison: &vaultpb.ReplicaComparison{Compared: []string{"n1", "n2", "n3"}}}
 	d.roster = &vaultpb.Roster{Threshold: 2, Custodians: make([]*vaultpb.Custodian, 3)}
 	d.certificates = []*vaultpb.Certificate{d.issued("administrator", "ada", 90), d.issued("administrator", "ben", 50)}
 	for _, operation := range []string{"destroy", "export", "grant"} {
@@ -148,6 +149,9 @@ func TestEveryRequirementCanBeMetMissedAndAccepted(t *testing.T) {
 		{"approvals", "none to spare", func(d *deployment) { d.rules[1].Approvers = 2 }},
 		{"approvals", "the key of o0", func(d *deployment) { d.appointOfficers(3, 1) }},
 		{"approvals", "the key of o0, o1", func(d *deployment) { d.appointOfficers(5, 2) }},
+		{"replicas", "[n1, n2] and [n3]", func(d *deployment) {
+			d.compared.ReplicaComparison.Groups = []*vaultpb.ReplicaGroup{{Nodes: []string{"n1", "n2"}}, {Nodes: []string{"n3"}}}
+		}},
 		{"alerts", "node-gone", func(d *deployment) { d.status.Alerts = []*vaultpb.Alert{{Name: "node-gone"}} }},
 	} {
 		tested[c.name] = true
@@ -167,6 +171,17 @@ func TestEveryRequirementCanBeMetMissedAndAccepted(t *testing.T) {
 	}
 	if len(tested) != len(requirements) {
 		t.Errorf("only these requirements are tested: %v", tested)
+	}
+}
+
+func TestANodeThatWasNotComparedFailsNoRequirement(t *testing.T) {
+	d := ready(t)
+	d.compared.ReplicaComparison.Skipped = []*vaultpb.SkippedReplica{{Node: "n4", Why: "it does not answer"}}
+	for _, says := range []string{"n4 was not compared, because it does not answer", "the leader gave no result"} {
+		if r := assess(*d, nil); !r.OK || r.named("replicas").State != stateSkipped || !strings.Contains(r.text(), says) {
+			t.Errorf("want %q in a report that passes:\n%s", says, r.text())
+		}
+		d.compared = nil
 	}
 }
 

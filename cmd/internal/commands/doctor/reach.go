@@ -48,7 +48,7 @@ func (c *checkup) reach(ctx context.Context) []Result {
 			c.saver = n.GetId()
 		}
 	}
-	results := []Result{c.overview(name, status), c.alerts(status), datacenters(status), network(status), anchors(status)}
+	results := []Result{c.overview(name, status), c.alerts(status), datacenters(status), network(status), anchors(status), replicas(status)}
 	results = slices.Concat(results, checklist(status), c.each(ctx, status))
 	return append(results, versions(status), absent("cluster clock",
 		"not checked: the API does not report the clocks of nodes; check time synchronisation on each"))

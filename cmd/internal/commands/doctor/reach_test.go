@@ -38,6 +38,7 @@ func TestReach(t *testing.T) {
 	is(t, find("node n2"), OK, n2.Addr)
 	is(t, find("versions"), OK, "all of 2 nodes run test")
 	is(t, find("cluster clock"), NotApplicable)
+	is(t, find("replicas"), NotApplicable, "not compared yet")
 	is(t, find("weakest node"), OK, "PIN only: n1, n2")
 
 	// altered has n1 say something else.

@@ -51,6 +51,7 @@ var requirements = []requirement{
 	{"classes", deployment.classes, "create a class with periods (conclave help production), or one without dates for signing keys " +
 		"whose public key or address is pinned (conclave help pinned-keys), then: conclave key set-class KEY CLASS"},
 	{"approvals", deployment.approvals, "for each operation: conclave request require OPERATION 2"},
+	{replicasName, deployment.replicas, replicasAdvice},
 	{"alerts", deployment.alerts, "conclave alerts, and: conclave status"},
 }
 

@@ -20,7 +20,7 @@ import (
 func RestoreCommand(env *cli.Env) *cobra.Command {
 	var settings draftFlags
 	var reason, out string
-	var complete, rehearse, noIncrement, withSettings bool
+	var complete, rehearse, noIncrement, withSettings, waiveDigest bool
 	var answers, logs []string
 	var keys recovery.LogKeys
 	var guided guideFlags
@@ -66,7 +66,10 @@ receivers are only listed.
 
 With --rehearse, nothing is restored. Run the same steps on a machine that is not a node, to check that the custodians can open the
 backup and that every key in it can be unwrapped. No key is used, the cluster keeps running, and its data on this machine is wiped
-at the end. The exit code is 9 if a key cannot be unwrapped.`,
+at the end. The exit code is 9 if a key cannot be unwrapped.
+
+--waive-digest is the last resort for a backup that is refused because its records do not have their digest. Any record in it may
+be wrong, so prefer another node's backup. The custodians are told before they answer. See: conclave help void-backup`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			g, err := guided.guide(cmd, &settings, reason, complete)
@@ -102,10 +105,14 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 				if errors.Is(err, backup.ErrBackup) {
 					return nil, kind.New(kind.NotVerified, err.Error(), nil)
 				}
-				if err == nil && withSettings {
+				if err != nil {
+					return nil, err
+				}
+				if withSettings {
 					r.SettingsFile = settings.path()
 				}
-				return r, err
+				r.WaiveDigest = waiveDigest
+				return r, nil
 			}
 			if g != nil {
 				if err = g.Restore(cmd.Context(), cfg, open); err != nil && !g.Requested() {
@@ -153,6 +160,7 @@ at the end. The exit code is 9 if a key cannot be unwrapped.`,
 		"declare that the backup and --log contain every revocation; hold only keys whose restrictions cannot be replayed")
 	cmd.Flags().BoolVar(&rehearse, "rehearse", false, "only check that every key in the backup can be unwrapped, without restoring")
 	cmd.Flags().BoolVar(&noIncrement, "no-increment", false, "restore the backup as it was saved, without the keys made after it")
+	cmd.Flags().BoolVar(&waiveDigest, "waive-digest", false, "accept a backup whose records do not have the digest in its manifest")
 	listflag.LinesVar(cmd.Flags(), &logs, "log",
 		"`file` with the revocations made after the backup, an archive, a node's backup directory, "+
 			"or a copy of a lost node's data directory (repeatable)")

@@ -65,6 +65,9 @@ func (g *Guide) Restore(ctx context.Context, cfg config.Config, open func(recove
 				return err
 			}
 		}
+		if r.WaiveDigest != g.request.WaivesDigest() {
+			return g.outdated(errors.New("it was made with another choice of --waive-digest"))
+		}
 		if !r.Matches(*g.request) {
 			return g.outdated(errors.New("it was made for another backup or other --log files"))
 		}

@@ -64,6 +64,8 @@ func To(w io.Writer) recovery.Progress {
 		case recovery.NoIncrement:
 			say(w, "no increment is read (%s), so any keys made after %s are left out, as are other changes that cannot be replayed",
 				e.Path, plain.Stamp(e.After))
+		case recovery.DigestWaived:
+			say(w, "warning: %s. Check what you rely on: conclave help void-backup", epoch.WaiverWarning)
 		case recovery.KeysMissing:
 			keysMissing(w, e)
 		case recovery.Outdated:
