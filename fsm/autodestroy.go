@@ -20,7 +20,7 @@ func (k *Key) retires(c *Class, v *KeyVersion) bool {
 // yet to schedule.
 func (v *KeyVersion) DestructionInterrupted() bool {
 	undated := v.State == StateDestroyScheduled && v.DestroyIfFinished && v.DestroyAt.IsZero()
-	withdrawn := v.SignOff != nil && !v.SignedOff() && v.SignOff.WithdrawnFor != WithdrawnRestored
+	withdrawn := v.SignOff != nil && !v.SignedOff() && v.SignOff.WithdrawnFor != BecauseRestored
 	return undated && v.Held == nil && !withdrawn
 }
 
@@ -88,9 +88,9 @@ func (k *Key) spare(x *execution, n Version) {
 	switch level := x.state.FeatureLevel(); {
 	case level < FinishedLevel:
 	case x.state.Schedule().Finish(k, &v).By != "":
-		k.withdrawSignOff(x, n, WithdrawnCancelled, "", reason)
+		k.withdrawSignOff(x, n, BecauseCancelled, "", reason)
 	case level >= KeptLevel:
-		k.keepVersion(x, n, Keep{Cause: KeptCancelled}, reason)
+		k.keepVersion(x, n, Keep{Cause: BecauseCancelled}, reason)
 	case n < k.Primary:
 		v.Spared = true
 		k.putVersion(x, v)

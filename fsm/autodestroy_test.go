@@ -110,7 +110,7 @@ func TestAWithdrawalLeavesACompromisedVersionAsItIs(t *testing.T) {
 
 func TestWhichDestructionsCountAsInterrupted(t *testing.T) {
 	s := rotated(t, 5, automatic())
-	withdrawn := func(cause fsm.SignOffCause) func(*fsm.KeyVersion) {
+	withdrawn := func(cause fsm.FateCause) func(*fsm.KeyVersion) {
 		return func(v *fsm.KeyVersion) { v.SignOff = &fsm.SignOffRecord{WithdrawnAt: s.clock, WithdrawnFor: cause} }
 	}
 	for name, c := range map[string]struct {
@@ -118,8 +118,8 @@ func TestWhichDestructionsCountAsInterrupted(t *testing.T) {
 		interrupted, waits bool // for an officer
 	}{
 		"a sign-off that stands":     {func(v *fsm.KeyVersion) { v.SignOff = &fsm.SignOffRecord{At: s.clock} }, true, false},
-		"withdrawn by the restore":   {withdrawn(fsm.WithdrawnRestored), true, false},
-		"withdrawn by a use":         {withdrawn(fsm.WithdrawnUsed), false, true},
+		"withdrawn by the restore":   {withdrawn(fsm.BecauseRestored), true, false},
+		"withdrawn by a use":         {withdrawn(fsm.BecauseUsed), false, true},
 		"ordered without conditions": {func(v *fsm.KeyVersion) { v.DestroyIfFinished = false }, false, true},
 		"already carried out":        {func(v *fsm.KeyVersion) { v.State = fsm.StateDestroying }, false, false},
 	} {

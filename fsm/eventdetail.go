@@ -160,7 +160,8 @@ func (e Event) evidence() *lostEvidence {
 		return nil
 	}
 	age, _ := time.ParseDuration(fields.Get("age")) // only a read has one
-	return &lostEvidence{action: e.Action, name: name, version: e.Version, cause: fields.Get(field), age: age, reason: e.Reason}
+	cause := FateCause(fields.Get(field))
+	return &lostEvidence{action: e.Action, name: name, version: e.Version, cause: cause, age: age, reason: e.Reason}
 }
 
 // onlyTightens reports whether the text shows that a command which can also give access gave none.

@@ -94,10 +94,10 @@ func TestOnlyAStatementFinishesAVersion(t *testing.T) {
 }
 
 func TestAWithdrawnSignOffDestroysNothing(t *testing.T) {
-	for cause, withdraw := range map[fsm.SignOffCause]func(retiring){
-		fsm.WithdrawnUsed:      retiring.isUsed,
-		fsm.WithdrawnAsked:     retiring.isAskedFor,
-		fsm.WithdrawnByCommand: func(s retiring) { s.must(fsm.WithdrawSignOff{Name: "k", Version: 1}) },
+	for cause, withdraw := range map[fsm.FateCause]func(retiring){
+		fsm.BecauseUsed:    retiring.isUsed,
+		fsm.BecauseAsked:   retiring.isAskedFor,
+		fsm.BecauseOrdered: func(s retiring) { s.must(fsm.WithdrawSignOff{Name: "k", Version: 1}) },
 	} {
 		s := signedOff(t)
 		s.rotate()
@@ -109,7 +109,7 @@ func TestAWithdrawnSignOffDestroysNothing(t *testing.T) {
 			t.Errorf("%s: %+v, held: %v", cause, v.SignOff, v.Held)
 		}
 		s.must(ofK(fsm.ActionCompromise, 1, "stolen"))
-		s.endsHeld(fsm.InUseUnfinished)
+		s.endsHeld(fsm.BecauseUnfinished)
 		s.turnsDown(ifFinished(fsm.ActionDestroy), fsm.CodeState, "not finished")
 		s.must(destroyK1)
 		s.endsDestroyed()
@@ -159,7 +159,7 @@ func TestADataLifetimeCountsFromTheLastPossibleWrite(t *testing.T) {
 	s.finishesAfterLifetime()
 	s.retireFinished()
 	s.must(fsm.UpdateClass{Class: storing(0)})
-	s.endsHeld(fsm.InUseUnfinished)
+	s.endsHeld(fsm.BecauseUnfinished)
 }
 
 func (s retiring) finishesAfterLifetime() {

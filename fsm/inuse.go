@@ -12,21 +12,9 @@ import (
 // is ordered, when a node reports on the version, and on the date. No rule here checks the feature level, because no class has the
 // setting below level 4.
 
-// InUse is why a version counts as being in use. The values are stored, and appear in events and in the API.
-type InUse string
-
-// The causes.
-const (
-	InUseAsked      InUse = "asked"      // a caller with the right asked for it, and its state refused them
-	InUseUsed       InUse = "used"       // it was used within the class's period
-	InUseHandedOut  InUse = "handed-out" // its clients keep the secret, and may call only when they start
-	InUseUnrecorded InUse = "unrecorded" // uses within the class's period may have been lost
-	InUseUnfinished InUse = "unfinished" // its destruction depended on a statement that no longer holds
-)
-
 // HeldDestruction is a destruction that has lost its date because the version is in use.
 type HeldDestruction struct {
-	Cause InUse `cbor:"1,keyasint,omitempty"`
+	Cause FateCause `cbor:"1,keyasint,omitempty"`
 	// Wait is the waiting period that was ordered. It starts again if the version is reported as compromised.
 	Wait time.Duration `cbor:"2,keyasint,omitempty"`
 }
@@ -38,7 +26,7 @@ func (s *State) Protects(k *Key, v *KeyVersion) bool {
 }
 
 // inUse returns why a destruction that is ordered at a time needs an override, and a clause that says so. Both are empty if it needs none.
-func (s *State) inUse(k *Key, v *KeyVersion, ordered Time) (InUse, string) {
+func (s *State) inUse(k *Key, v *KeyVersion, ordered Time) (FateCause, string) {
 	if !s.Protects(k, v) {
 		return "", ""
 	}
@@ -47,15 +35,15 @@ func (s *State) inUse(k *Key, v *KeyVersion, ordered Time) (InUse, string) {
 	use, _ := s.Ledger().Record(k.ID).Version(v.Version)
 	switch since := s.recordedSince(class); {
 	case recent(use.LastAsked) && s.FeatureLevel() >= FinishedLevel:
-		return InUseAsked, "a caller with the right asked for it at " + stamp(use.LastAsked) + ", and was refused"
+		return BecauseAsked, "a caller with the right asked for it at " + stamp(use.LastAsked) + ", and was refused"
 	case recent(use.LastAsked):
-		return InUseAsked, "a caller asked for it at " + stamp(use.LastAsked) + ", while it was scheduled for destruction"
+		return BecauseAsked, "a caller asked for it at " + stamp(use.LastAsked) + ", while it was scheduled for destruction"
 	case recent(use.LastUsed):
-		return InUseUsed, "it was used at " + stamp(use.LastUsed)
+		return BecauseUsed, "it was used at " + stamp(use.LastUsed)
 	case k.Kind().HandedOut():
-		return InUseHandedOut, "it is handed out to clients"
+		return BecauseHandedOut, "it is handed out to clients"
 	case recent(since) && v.CreatedAt.Before(since):
-		return InUseUnrecorded, "the record of its uses is complete only since " + stamp(since)
+		return BecauseUnrecorded, "the record of its uses is complete only since " + stamp(since)
 	}
 	return "", ""
 }
@@ -165,16 +153,16 @@ func (v *KeyVersion) DestroysConditionally() bool {
 func (k *Key) holdIfInUse(x *execution, version Version, caller Actor) bool {
 	v, _ := k.Version(version)
 	cause, why := x.state.inUse(k, &v, v.ChangedAt)
-	askedSinceRestore := v.DestructionInterrupted() && cause == InUseAsked
+	askedSinceRestore := v.DestructionInterrupted() && cause == BecauseAsked
 	if v.DestroyAt.IsZero() && !askedSinceRestore {
 		return false
 	}
 	if cause == "" && v.DestroyIfFinished && !x.state.Schedule().Finish(k, &v).Reached(x.state.now) {
-		cause = InUseUnfinished
+		cause = BecauseUnfinished
 		why = "it is no longer finished"
 	}
 	if cause == "" && v.DestroyUnlessKept && x.state.Schedule().Kept(k, &v) != nil {
-		cause = InUseUnfinished
+		cause = BecauseUnfinished
 		why = "it is kept"
 	}
 	if cause == "" {

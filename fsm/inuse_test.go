@@ -66,7 +66,7 @@ func (s retiring) endsDestroyed() {
 	}
 }
 
-func (s retiring) endsHeld(cause fsm.InUse) {
+func (s retiring) endsHeld(cause fsm.FateCause) {
 	s.t.Helper()
 	if v := s.wait(); v.State != fsm.StateDestroyScheduled || v.Held == nil || v.Held.Cause != cause {
 		s.t.Fatalf("it is %s, held: %v; want it held as %s", v.State, v.Held, cause)
@@ -103,7 +103,7 @@ func TestAnOverrideIsRecordedAndNoCallerUndoesIt(t *testing.T) {
 	s.must(destroyK)
 	s.isAskedFor()
 	s.turnsDown(destroyK, fsm.CodeState, "a caller asked for it")
-	s.endsHeld(fsm.InUseAsked)
+	s.endsHeld(fsm.BecauseAsked)
 	s.isAskedFor()
 	s.turnsDown(fsm.ChangeKey{Name: "k", Action: fsm.ActionDestroy, OverrideInUse: true}, fsm.CodeInvalid, "needs a reason")
 	s.turnsDown(fsm.ChangeKey{Name: "k", Action: fsm.ActionCancelDestroy, OverrideInUse: true}, fsm.CodeInvalid, "only destroy")
@@ -139,7 +139,7 @@ func TestAUseThatIsReportedLateHoldsTheDestruction(t *testing.T) {
 	}
 	s.report(fsm.UsedVersion{At: used})
 	s.expect(fsm.CodeVersionConflict, due)
-	s.endsHeld(fsm.InUseUsed)
+	s.endsHeld(fsm.BecauseUsed)
 }
 
 func TestProtectionCoversADestructionThatWasScheduledBefore(t *testing.T) {
@@ -147,7 +147,7 @@ func TestProtectionCoversADestructionThatWasScheduledBefore(t *testing.T) {
 	s.isUsed()
 	s.must(destroyK)
 	s.must(fsm.UpdateClass{Class: protectingClass()})
-	s.endsHeld(fsm.InUseUsed)
+	s.endsHeld(fsm.BecauseUsed)
 }
 
 func TestLeavingTheProtectionNeedsApprovalAndReleasesNothing(t *testing.T) {
@@ -159,7 +159,7 @@ func TestLeavingTheProtectionNeedsApprovalAndReleasesNothing(t *testing.T) {
 	weaker.Name, weaker.ProtectInUse = "plain", 0
 	s.must(fsm.CreateClass{Class: weaker})
 	s.approved(fsm.SetKeyClass{Name: "k", Class: "plain", Reason: "in a hurry"}, custodian("ada"))
-	s.endsHeld(fsm.InUseAsked)
+	s.endsHeld(fsm.BecauseAsked)
 }
 
 func TestACompromisedVersionIsNeverHeld(t *testing.T) {
@@ -173,7 +173,7 @@ func TestACompromisedVersionIsNeverHeld(t *testing.T) {
 	s = newRetiring(t)
 	s.must(destroyK)
 	s.isAskedFor()
-	s.endsHeld(fsm.InUseAsked)
+	s.endsHeld(fsm.BecauseAsked)
 	s.must(theftOf("k", 1))
 	if at := s.key("k").Versions[0].DestroyAt; at != s.clock.Add(destroyWait) {
 		t.Errorf("after the report at %s it is destroyed at %s, want a whole waiting period", s.clock, at)

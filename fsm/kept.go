@@ -6,33 +6,49 @@ import (
 	"time"
 )
 
-// KeepCause is why a version is kept. The values are stored, and appear in events and in the API.
-type KeepCause string
+// FateCause is why a version's sign-off was withdrawn, why the version is kept, or why its destruction is held. The values are
+// stored, and appear in events and in the API.
+type FateCause string
 
-// The causes. Those that also withdraw a sign-off have the value of that SignOffCause.
+// These causes are evidence that a version is needed. They keep it, and withdraw its sign-off.
 const (
-	KeptRead      KeepCause = "read" // after its data lifetime
-	KeptHeld      KeepCause = "held" // its destruction was held, and no call is known to have caused that
-	KeptUsed                = KeepCause(WithdrawnUsed)
-	KeptAsked               = KeepCause(WithdrawnAsked)
-	KeptByCommand           = KeepCause(WithdrawnByCommand)
-	KeptCancelled           = KeepCause(WithdrawnCancelled)
+	BecauseRead      FateCause = "read"      // it was read after its data lifetime
+	BecauseHeld      FateCause = "held"      // its destruction was held, and no call is known to have caused that
+	BecauseUsed      FateCause = "used"      // a call succeeded
+	BecauseAsked     FateCause = "asked"     // its state refused a caller who had the right
+	BecauseOrdered   FateCause = "command"   // a person withdrew its sign-off, or confirmed that it stays
+	BecauseCancelled FateCause = "cancelled" // a person cancelled its destruction
+)
+
+// These causes are only doubts. They withdraw a sign-off, and do not keep the version.
+const (
+	BecauseSearched FateCause = "searched" // see UsedVersion.Searched
+	BecauseWritten  FateCause = "written"  // see Schedule.UnmovedWrite
+	BecausePrimary  FateCause = "primary"  // it became the primary version again
+	BecauseRestored FateCause = "restored" // the cluster lost entries, which may have withdrawn the sign-off
+)
+
+// These causes hold a destruction, as BecauseUsed and BecauseAsked do.
+const (
+	BecauseHandedOut  FateCause = "handed-out" // its clients keep the secret, and may call only when they start
+	BecauseUnrecorded FateCause = "unrecorded" // uses within the period of protect_in_use may have been lost
+	BecauseUnfinished FateCause = "unfinished" // the condition of a job's or a class's order is no longer true
 )
 
 // keepRanks decides which of two causes a version records. A read is lowest, because a longer lifetime releases it. A person's
 // decision is highest, because it answers the warning about a call. Whatever has no rank keeps nothing.
-var keepRanks = map[KeepCause]int{KeptRead: 1, KeptHeld: 2, KeptUsed: 3, KeptAsked: 3, KeptByCommand: 4, KeptCancelled: 4}
+var keepRanks = map[FateCause]int{BecauseRead: 1, BecauseHeld: 2, BecauseUsed: 3, BecauseAsked: 3, BecauseOrdered: 4, BecauseCancelled: 4}
 
 // ByCall reports whether a call is the cause, so that no person has decided yet.
-func (c KeepCause) ByCall() bool { return c == KeptRead || c == KeptUsed || c == KeptAsked }
+func (c FateCause) ByCall() bool { return c == BecauseRead || c == BecauseUsed || c == BecauseAsked }
 
 // Keep is the evidence that a version is needed. No range and no lifetime finishes such a version.
 type Keep struct {
-	Cause KeepCause `cbor:"1,keyasint,omitempty"`
+	Cause FateCause `cbor:"1,keyasint,omitempty"`
 	At    Time      `cbor:"2,keyasint,omitempty"`
 	// Caller made the call, and is empty if that is not known. No event names them: see Misuse.
 	Caller Actor `cbor:"3,keyasint,omitempty"`
-	// Age is for KeptRead: how long after the version's last write its latest read came.
+	// Age is for BecauseRead: how long after the version's last write its latest read came.
 	Age time.Duration `cbor:"4,keyasint,omitempty"`
 }
 
@@ -52,7 +68,7 @@ func (v *KeyVersion) keptIn(c *Class) *Keep {
 	if v.Kept == nil || v.State >= StateDestroying {
 		return nil
 	}
-	if v.Kept.Cause == KeptRead && c != nil && c.DataLifetime >= v.Kept.Age {
+	if v.Kept.Cause == BecauseRead && c != nil && c.DataLifetime >= v.Kept.Age {
 		return nil
 	}
 	return v.Kept
@@ -72,10 +88,10 @@ func (v *KeyVersion) keep(x *execution, evidence Keep) {
 		return
 	}
 	if v.SignedOff() {
-		v.SignOff = v.SignOff.withdrawn(x.state.now, SignOffCause(evidence.Cause))
+		v.SignOff = v.SignOff.withdrawn(x.state.now, evidence.Cause)
 	}
 	was := cmp.Or(v.Kept, new(Keep))
-	if keepRanks[evidence.Cause] > keepRanks[was.Cause] || (was.Cause == KeptRead && evidence.Age > was.Age) {
+	if keepRanks[evidence.Cause] > keepRanks[was.Cause] || (was.Cause == BecauseRead && evidence.Age > was.Age) {
 		evidence.At = cmp.Or(evidence.At, x.first, x.state.now)
 		v.Kept = &evidence
 	}
@@ -98,16 +114,16 @@ func (k *Key) keepVersion(x *execution, n Version, evidence Keep, reason string)
 
 // evidenceOfHold returns what the hold of a destruction shows. That is nothing if the hold only follows from a withdrawal that
 // keeps nothing.
-func (v *KeyVersion) evidenceOfHold(cause InUse, caller Actor) Keep {
+func (v *KeyVersion) evidenceOfHold(cause FateCause, caller Actor) Keep {
 	switch {
-	case cause == InUseAsked || cause == InUseUsed:
-		return Keep{Cause: KeepCause(cause), Caller: caller}
-	case v.Kept != nil && v.Kept.Cause == KeptRead:
-		return Keep{Cause: KeptUsed, Caller: v.Kept.Caller}
-	case cause == InUseUnfinished && (v.withdrawnFor(WithdrawnSearched) || v.withdrawnFor(WithdrawnWritten)):
+	case cause == BecauseAsked || cause == BecauseUsed:
+		return Keep{Cause: cause, Caller: caller}
+	case v.Kept != nil && v.Kept.Cause == BecauseRead:
+		return Keep{Cause: BecauseUsed, Caller: v.Kept.Caller}
+	case cause == BecauseUnfinished && (v.withdrawnFor(BecauseSearched) || v.withdrawnFor(BecauseWritten)):
 		return Keep{}
 	}
-	return Keep{Cause: KeptHeld}
+	return Keep{Cause: BecauseHeld}
 }
 
 // release answers a version's evidence with a sign-off. The class may then schedule a destruction again that was held.

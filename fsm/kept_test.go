@@ -14,11 +14,11 @@ const archiver = fsm.Actor("spiffe://demo/user/archiver")
 var signOffK1 = fsm.SignOff{Name: "k", Version: 1}
 
 // isKeptFor checks the cause for which version 1 is kept ("": none), in a state that is read from a snapshot.
-func (s retiring) isKeptFor(want fsm.KeepCause) {
+func (s retiring) isKeptFor(want fsm.FateCause) {
 	s.t.Helper()
 	loaded := restored(s.t, snapshot(s.t, s.m.State())).State()
 	k := loaded.KeyRecord("k")
-	var got fsm.KeepCause
+	var got fsm.FateCause
 	if kept := loaded.Schedule().Kept(k, k.VersionRecord(1)); kept != nil {
 		got = kept.Cause
 	}
@@ -62,7 +62,7 @@ func TestARangeSkipsAKeptVersionAndCoversTheOthers(t *testing.T) {
 	s.must(job)
 	k := s.m.State().KeyRecord("k")
 	covered, skipped := s.m.State().Schedule().Covers(k, job)
-	want := fsm.Skipped{Version: 1, Cause: fsm.KeptCancelled, At: s.clock}
+	want := fsm.Skipped{Version: 1, Cause: fsm.BecauseCancelled, At: s.clock}
 	if !slices.Equal(covered, []fsm.Version{2}) || !slices.Equal(skipped, []fsm.Skipped{want}) {
 		t.Errorf("it covers %v and skips %v", covered, skipped)
 	}
@@ -114,7 +114,7 @@ func TestACallIsUndecidedUntilAPersonAnswers(t *testing.T) {
 			s.pass(time.Hour)
 			s.report(fsm.UsedVersion{At: s.clock, By: archiver})
 			s.must(signOffK)
-			if kept := s.undecided(); kept == nil || kept.Caller != archiver || kept.Cause != fsm.KeptUsed {
+			if kept := s.undecided(); kept == nil || kept.Caller != archiver || kept.Cause != fsm.BecauseUsed {
 				t.Fatalf("the alert finds %+v", kept)
 			}
 			answer(s)
@@ -131,8 +131,8 @@ func TestAWithdrawalKeepsANamedVersionThatALifetimeFinishes(t *testing.T) {
 		s.live(32)
 		s.expect(fsm.CodeState, fsm.WithdrawSignOff{Name: "k"})
 		if s.expect(code, fsm.WithdrawSignOff{Name: "k", Version: 1}); code == fsm.CodeOK {
-			s.isKeptFor(fsm.KeptByCommand)
-			s.endsHeld(fsm.InUseUnfinished)
+			s.isKeptFor(fsm.BecauseOrdered)
+			s.endsHeld(fsm.BecauseUnfinished)
 		}
 	}
 }
@@ -148,7 +148,7 @@ func TestALongerLifetimeReleasesOnlyTheReadsThatItCovers(t *testing.T) {
 	s.isUsed()
 	for _, short := range []time.Duration{lifetime + 2*aDay, 0} {
 		s.must(fsm.UpdateClass{Class: storing(short)})
-		s.isKeptFor(fsm.KeptRead)
+		s.isKeptFor(fsm.BecauseRead)
 	}
 	s.must(fsm.UpdateClass{Class: storing(2 * lifetime)})
 	s.isKeptFor("")
@@ -182,7 +182,7 @@ func TestAPreviewSaysThatAnEarlierReadWouldKeepAVersion(t *testing.T) {
 	other.Name = "other"
 	s.must(fsm.CreateClass{Class: other})
 	s.must(fsm.SetKeyClass{Name: "k", Class: other.Name})
-	s.isKeptFor(fsm.KeptRead)
+	s.isKeptFor(fsm.BecauseRead)
 }
 
 // A node that was down during a sign-off reports afterwards what it had seen before.
@@ -218,10 +218,10 @@ func TestASignatureIsNoLateWrite(t *testing.T) {
 }
 
 // historiesAtLevel5 leave evidence for version 1, which is signed off and scheduled for destruction before each of them.
-var historiesAtLevel5 = map[fsm.KeepCause]func(retiring) []fsm.Event{
-	fsm.KeptByCommand: func(s retiring) []fsm.Event { return s.logs(fsm.WithdrawSignOff{Name: "k"}) },
-	fsm.KeptCancelled: func(s retiring) []fsm.Event { return s.logs(cancelK) },
-	fsm.KeptAsked: func(s retiring) []fsm.Event {
+var historiesAtLevel5 = map[fsm.FateCause]func(retiring) []fsm.Event{
+	fsm.BecauseOrdered:   func(s retiring) []fsm.Event { return s.logs(fsm.WithdrawSignOff{Name: "k"}) },
+	fsm.BecauseCancelled: func(s retiring) []fsm.Event { return s.logs(cancelK) },
+	fsm.BecauseAsked: func(s retiring) []fsm.Event {
 		return s.logs(fsm.RecordUse{Node: "n2", Versions: []fsm.UsedVersion{{Key: s.key("k").ID, Version: 1, Asked: true}}})
 	},
 }
@@ -262,8 +262,8 @@ func TestRaisingTheLevelKeepsWhatWasSeenToBeNeeded(t *testing.T) {
 	s.must(signOffK)
 	s.live(21)
 	s.raiseTo(6)
-	s.isKeptFor(fsm.KeptCancelled)
-	s.endsHeld(fsm.InUseUnfinished)
+	s.isKeptFor(fsm.BecauseCancelled)
+	s.endsHeld(fsm.BecauseUnfinished)
 
 	s = scheduledAt(t, 5)
 	s.raiseTo(6)
@@ -283,7 +283,7 @@ func TestRaisingTheLevelWeighsEarlierCalls(t *testing.T) {
 	s.live(16)
 	s.hasStates(fsm.StateDestroyScheduled, fsm.StateActive)
 	s.raiseTo(6)
-	s.endsHeld(fsm.InUseUnfinished)
+	s.endsHeld(fsm.BecauseUnfinished)
 
 	s = rotated(t, 5, storing(lifetime))
 	s.finishesAfterLifetime()
@@ -291,8 +291,8 @@ func TestRaisingTheLevelWeighsEarlierCalls(t *testing.T) {
 	s.pass(time.Hour)
 	s.isAskedFor()
 	s.raiseTo(6)
-	s.isKeptFor(fsm.KeptAsked)
-	s.endsHeld(fsm.InUseUnfinished)
+	s.isKeptFor(fsm.BecauseAsked)
+	s.endsHeld(fsm.BecauseUnfinished)
 
 	s = rotated(t, 5, storing(0))
 	s.pass(time.Hour)
@@ -330,12 +330,12 @@ func TestARestoreRepeatsAHoldBelowLevel6Too(t *testing.T) {
 			s.live(32)
 			return s
 		}
-		lost := historiesAtLevel5[fsm.KeptAsked](scheduled())
+		lost := historiesAtLevel5[fsm.BecauseAsked](scheduled())
 		s := scheduled()
 		if done := s.restoreWith(lost); len(done.Commands) == 0 || !done.Commands[0].Outcome.Applied {
 			t.Errorf("level %d: the restore reports %+v", level, done)
 		}
-		s.endsHeld(fsm.InUseAsked)
+		s.endsHeld(fsm.BecauseAsked)
 
 		s = rotated(t, level, expiring())
 		s.restoreWith(lost)

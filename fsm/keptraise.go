@@ -9,18 +9,18 @@ import (
 func (s Schedule) earlierEvidence(k *Key, v *KeyVersion) *Keep {
 	record := cmp.Or(v.SignOff, new(SignOffRecord))
 	at := cmp.Or(record.WithdrawnAt, v.ChangedAt)
-	switch cause := KeepCause(record.WithdrawnFor); {
+	switch cause := record.WithdrawnFor; {
 	case v.State >= StateDestroying:
 		return nil
 	case v.Spared:
-		return &Keep{Cause: KeptCancelled, At: at}
+		return &Keep{Cause: BecauseCancelled, At: at}
 	case keepRanks[cause] != 0:
 		return &Keep{Cause: cause, At: at}
 	case v.Held != nil:
 		return &Keep{Cause: v.evidenceOfHold(v.Held.Cause, "").Cause, At: at}
 	case v.DestroysConditionally(): // without protect_in_use, a call has not held it
 		if use, _ := s.state.Ledger().Record(k.ID).Version(v.Version); use.LastAsked.After(v.ChangedAt) {
-			return &Keep{Cause: KeptAsked, At: use.LastAsked}
+			return &Keep{Cause: BecauseAsked, At: use.LastAsked}
 		}
 	}
 	return nil
@@ -30,7 +30,7 @@ func (s Schedule) earlierEvidence(k *Key, v *KeyVersion) *Keep {
 // withdraws it. The raise itself finds a version that is spared.
 func (s *State) Overruled(e Event) (withdrawal WithdrawSignOff, overruled bool) {
 	evidence := e.evidence()
-	needed := evidence != nil && (evidence.action == actionHold || keepRanks[KeepCause(evidence.cause)] != 0)
+	needed := evidence != nil && (evidence.action == actionHold || keepRanks[evidence.cause] != 0)
 	if !needed && e.Action != ActionCancelDestroy {
 		return WithdrawSignOff{}, false
 	}
@@ -93,7 +93,7 @@ func (k *Key) raiseVersion(x *execution, v KeyVersion) {
 		return
 	}
 	if v.SignedOff() {
-		k.withdrawSignOff(x, v.Version, SignOffCause(evidence.Cause), "", NeededBefore)
+		k.withdrawSignOff(x, v.Version, evidence.Cause, "", NeededBefore)
 	}
 	k.holdIfInUse(x, v.Version, "")
 }

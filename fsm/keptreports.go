@@ -16,24 +16,24 @@ func (k *Key) noteNeed(x *execution, used UsedVersion) {
 	}
 	weighs := x.state.FeatureLevel() >= KeptLevel
 	// A search withdraws a sign-off without refuting it, so noise must not hide the call that does.
-	stated := v.SignedOff() || v.withdrawnFor(WithdrawnSearched)
+	stated := v.SignedOff() || v.withdrawnFor(BecauseSearched)
 	switch {
 	case stated && used.Asked:
-		k.withdrawSignOff(x, v.Version, WithdrawnAsked, used.By, "a caller with the right asked for it")
+		k.withdrawSignOff(x, v.Version, BecauseAsked, used.By, "a caller with the right asked for it")
 	case stated && used.At.After(v.SignOff.At):
-		k.withdrawSignOff(x, v.Version, WithdrawnUsed, used.By, "it was used")
+		k.withdrawSignOff(x, v.Version, BecauseUsed, used.By, "it was used")
 	case !weighs:
 	case used.Asked && v.DestroysConditionally() && v.keptIn(x.state.Classes().Record(k.Class)) == nil:
-		k.keepVersion(x, v.Version, Keep{Cause: KeptAsked, Caller: used.By}, "a caller with the right asked for it")
+		k.keepVersion(x, v.Version, Keep{Cause: BecauseAsked, Caller: used.By}, "a caller with the right asked for it")
 	default:
 		k.noteRead(x, v.Version, min(used.At, x.state.now), used.By)
 	}
 	switch v := k.VersionRecord(used.Version); {
 	case !weighs || !v.SignedOff():
 	case used.Searched:
-		k.withdrawSignOff(x, v.Version, WithdrawnSearched, "", "a search that found no version may have been for it")
+		k.withdrawSignOff(x, v.Version, BecauseSearched, "", "a search that found no version may have been for it")
 	case !used.WroteAt.IsZero() && !x.state.Schedule().UnmovedWrite(k, v).IsZero(): // the range would have skipped it
-		k.withdrawSignOff(x, v.Version, WithdrawnWritten, "", "a write from before its sign-off was reported afterwards")
+		k.withdrawSignOff(x, v.Version, BecauseWritten, "", "a write from before its sign-off was reported afterwards")
 	}
 }
 
@@ -53,11 +53,11 @@ func (k *Key) noteRead(x *execution, n Version, at Time, caller Actor) {
 	switch kept := v.keptIn(class); {
 	case !outlives:
 	case v.SignedOff(): // the read came first, so the range would have skipped the version
-		k.withdrawSignOff(x, n, WithdrawnUsed, caller, "it was read after its data lifetime")
+		k.withdrawSignOff(x, n, BecauseUsed, caller, "it was read after its data lifetime")
 	case kept == nil:
 		k.keepVersion(x, n, evidence, "it was read after its data lifetime")
-	case kept.Cause == KeptRead && evidence.Age > kept.Age:
-		v.Kept = &Keep{Cause: KeptRead, At: kept.At, Caller: kept.Caller, Age: evidence.Age}
+	case kept.Cause == BecauseRead && evidence.Age > kept.Age:
+		v.Kept = &Keep{Cause: BecauseRead, At: kept.At, Caller: kept.Caller, Age: evidence.Age}
 		k.putQuietly(x, v)
 	}
 }
@@ -74,7 +74,7 @@ func (s Schedule) lateRead(class *Class, k *Key, v *KeyVersion, at Time) (eviden
 	if lost := s.state.cluster.Unaccounted; !lost.After(at) {
 		written = max(written, lost)
 	}
-	evidence = Keep{Cause: KeptRead, At: at, Age: at.Sub(written)}
+	evidence = Keep{Cause: BecauseRead, At: at, Age: at.Sub(written)}
 	return evidence, evidence.Age > class.DataLifetime
 }
 

@@ -8,7 +8,7 @@ type lostEvidence struct {
 	action  Action // of the event
 	name    KeyName
 	version Version
-	cause   string // a SignOffCause, an InUse or a KeepCause, as the action says
+	cause   FateCause
 	age     time.Duration
 	reason  string
 }
@@ -22,12 +22,12 @@ func (c lostEvidence) replay(r *restore) Taken {
 		return Taken{}
 	}
 	k := *found
-	switch cause := SignOffCause(c.cause); {
+	switch cause := c.cause; {
 	case c.action == actionKeep:
-		k.keepVersion(r.execution, c.version, Keep{Cause: KeepCause(c.cause), Age: c.age}, c.reason)
+		k.keepVersion(r.execution, c.version, Keep{Cause: c.cause, Age: c.age}, c.reason)
 	case c.action == actionHold:
 		c.holdAgain(r.execution, &k)
-	case keepRanks[KeepCause(cause)] != 0 || cause == WithdrawnSearched || k.VersionRecord(c.version).SignedOff():
+	case keepRanks[cause] != 0 || cause == BecauseSearched || k.VersionRecord(c.version).SignedOff():
 		k.withdrawSignOff(r.execution, c.version, cause, "", c.reason)
 	default:
 		return Taken{}
@@ -40,19 +40,19 @@ func (c lostEvidence) replay(r *restore) Taken {
 func (c lostEvidence) holdAgain(x *execution, k *Key) {
 	v, _ := k.Version(c.version)
 	if v.DestroyIfFinished && v.State == StateDestroyScheduled {
-		v.Held = &HeldDestruction{Cause: InUse(c.cause)}
+		v.Held = &HeldDestruction{Cause: c.cause}
 	}
-	evidence := v.evidenceOfHold(InUse(c.cause), "")
+	evidence := v.evidenceOfHold(c.cause, "")
 	v.keep(x, evidence)
 	if x.state.FeatureLevel() < KeptLevel { // only a new sign-off finishes a spared version
 		v.Spared = true
 		if v.SignedOff() {
-			v.SignOff = v.SignOff.withdrawn(x.state.now, SignOffCause(evidence.Cause))
+			v.SignOff = v.SignOff.withdrawn(x.state.now, evidence.Cause)
 		}
 	}
 	k.putVersion(x, v)
 	x.emit(Event{
 		Action: actionHold, Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: c.version, Reason: c.reason,
-		Detail: "destroy_at=none in_use=" + c.cause,
+		Detail: "destroy_at=none in_use=" + string(c.cause),
 	})
 }

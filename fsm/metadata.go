@@ -236,7 +236,7 @@ func (c UpdateKey) apply(x *execution) error {
 	}
 	x.emit(e)
 	if k.VersionRecord(k.Primary).SignedOff() {
-		k.withdrawSignOff(x, k.Primary, WithdrawnPrimary, "", "it became the primary version")
+		k.withdrawSignOff(x, k.Primary, BecausePrimary, "", "it became the primary version")
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -90,6 +91,9 @@ func (s schema) checkLater(of reflect.Type, f reflect.StructField) {
 	}
 }
 
+// mergedCauses matches the three string types of release 0.7 that FateCause has replaced. A type's name is not stored.
+var mergedCauses = regexp.MustCompile(`\b(KeepCause|SignOffCause|InUse)\b`)
+
 // An older build stops at an entry, and refuses a snapshot, with a field that it does not know.
 func TestTheSchemaOfAReleasedLevelIsFrozen(t *testing.T) {
 	for level := uint32(oldestLevel); isReleased(level); level++ {
@@ -109,7 +113,11 @@ func TestTheSchemaOfAReleasedLevelIsFrozen(t *testing.T) {
 			s.add(root)
 		}
 		file, lines := fmt.Sprintf("testdata/level-%d.schema", level), slices.Sorted(maps.Values(s.lines))
-		if diff := cmp.Diff(frozen(t, file, lines), lines); diff != "" {
+		released := frozen(t, file, lines)
+		for i, line := range released {
+			released[i] = mergedCauses.ReplaceAllString(line, "FateCause")
+		}
+		if diff := cmp.Diff(released, lines); diff != "" {
 			t.Errorf("the stored fields differ from %s (-released +now):\n%s\nA released field keeps its number, name and type. "+
 				"A new field or command must declare a level that is not released. %s", file, diff, seeOpenLevel)
 		}

@@ -14,35 +14,19 @@ const (
 
 // SignOffRecord is the latest statement that nobody needs a version.
 type SignOffRecord struct {
-	At           Time         `cbor:"1,keyasint,omitempty"`
-	By           Actor        `cbor:"2,keyasint,omitempty"`
-	WithdrawnAt  Time         `cbor:"3,keyasint,omitempty"` // zero: it stands
-	WithdrawnFor SignOffCause `cbor:"4,keyasint,omitempty"`
+	At           Time      `cbor:"1,keyasint,omitempty"`
+	By           Actor     `cbor:"2,keyasint,omitempty"`
+	WithdrawnAt  Time      `cbor:"3,keyasint,omitempty"` // zero: it stands
+	WithdrawnFor FateCause `cbor:"4,keyasint,omitempty"`
 }
 
-// SignOffCause is why a sign-off no longer stands. The values are stored, and appear in events and in the API.
-type SignOffCause string
-
-// The causes.
-const (
-	WithdrawnByCommand SignOffCause = "command"
-	WithdrawnUsed      SignOffCause = "used"
-	WithdrawnAsked     SignOffCause = "asked"     // its state refused a caller who had the right
-	WithdrawnPrimary   SignOffCause = "primary"   // it became the primary version again
-	WithdrawnRestored  SignOffCause = "restored"  // the cluster lost entries, one of which may have withdrawn it
-	WithdrawnCancelled SignOffCause = "cancelled" // its destruction was cancelled
-	WithdrawnHeld                   = SignOffCause(KeptHeld)
-	WithdrawnSearched  SignOffCause = "searched" // see UsedVersion.Searched
-	WithdrawnWritten   SignOffCause = "written"  // see Schedule.UnmovedWrite
-)
-
 // withdrawn returns a withdrawn copy of the record, which may be nil.
-func (r *SignOffRecord) withdrawn(at Time, cause SignOffCause) *SignOffRecord {
+func (r *SignOffRecord) withdrawn(at Time, cause FateCause) *SignOffRecord {
 	was := cmp.Or(r, new(SignOffRecord))
 	return &SignOffRecord{At: was.At, By: was.By, WithdrawnAt: at, WithdrawnFor: cause}
 }
 
-func (v *KeyVersion) withdrawnFor(cause SignOffCause) bool {
+func (v *KeyVersion) withdrawnFor(cause FateCause) bool {
 	return v.SignOff != nil && v.SignOff.WithdrawnFor == cause && v.State < StateDestroying
 }
 
@@ -174,10 +158,10 @@ func (c WithdrawSignOff) apply(x *execution) error {
 		switch {
 		case !fits(v):
 		case v.SignedOff():
-			k.withdrawSignOff(x, v.Version, WithdrawnByCommand, "", c.Reason)
+			k.withdrawSignOff(x, v.Version, BecauseOrdered, "", c.Reason)
 			k.holdIfInUse(x, v.Version, "")
 		default:
-			k.keepVersion(x, v.Version, Keep{Cause: KeptByCommand}, c.Reason)
+			k.keepVersion(x, v.Version, Keep{Cause: BecauseOrdered}, c.Reason)
 			k.holdIfInUse(x, v.Version, "")
 		}
 	}
@@ -186,9 +170,9 @@ func (c WithdrawSignOff) apply(x *execution) error {
 
 // replay is for a command without its events. Machine.Replay has them, and takes each version and its cause from there.
 func (c WithdrawSignOff) replay(r *restore) Taken {
-	lost := lostEvidence{action: ActionWithdrawSignOff, name: c.Name, cause: string(WithdrawnByCommand), reason: c.Reason}
+	lost := lostEvidence{action: ActionWithdrawSignOff, name: c.Name, cause: BecauseOrdered, reason: c.Reason}
 	if c.Cancelled {
-		lost.cause = string(WithdrawnCancelled)
+		lost.cause = BecauseCancelled
 	}
 	var taken Taken
 	for _, v := range cmp.Or(r.livingKey(c.Name), new(Key)).Versions {
@@ -202,14 +186,14 @@ func (c WithdrawSignOff) replay(r *restore) Taken {
 
 // withdrawSignOff stores the key without a version's sign-off, and keeps the version if the cause is evidence. The event carries a
 // command, so that a restore by any release repeats it.
-func (k *Key) withdrawSignOff(x *execution, n Version, cause SignOffCause, caller Actor, reason string) {
+func (k *Key) withdrawSignOff(x *execution, n Version, cause FateCause, caller Actor, reason string) {
 	v, _ := k.Version(n)
-	cancelled := cause == WithdrawnCancelled
+	cancelled := cause == BecauseCancelled
 	v.SignOff = v.SignOff.withdrawn(x.state.now, cause)
 	v.Spared = v.Spared || (cancelled && x.state.FeatureLevel() < KeptLevel)
-	v.keep(x, Keep{Cause: KeepCause(cause), Caller: caller})
+	v.keep(x, Keep{Cause: cause, Caller: caller})
 	k.putVersion(x, v)
-	if cause != WithdrawnByCommand || x.result.Barrier != x.index {
+	if cause != BecauseOrdered || x.result.Barrier != x.index {
 		x.command = must(EncodeCommand(WithdrawSignOff{Name: k.Name, Version: n, Reason: reason, Cancelled: cancelled}))
 		x.state.restriction = x.index
 	}
@@ -232,7 +216,7 @@ func (x *execution) withdrawAllSignOffs() {
 	for _, k := range signed {
 		for _, v := range k.Versions {
 			if v.SignedOff() {
-				k.withdrawSignOff(x, v.Version, WithdrawnRestored, "", "whether it was used after its sign-off is not known")
+				k.withdrawSignOff(x, v.Version, BecauseRestored, "", "whether it was used after its sign-off is not known")
 			}
 		}
 	}

@@ -1,12 +1,9 @@
 package fsm
 
-// SkippedWritten is the cause of a Skipped version that has an UnmovedWrite. It is not kept, because a rewrap lifts it.
-const SkippedWritten = KeepCause(WithdrawnWritten)
-
 // Skipped is a version that a range leaves out.
 type Skipped struct {
 	Version Version
-	Cause   KeepCause
+	Cause   FateCause
 	At      Time // of the evidence
 }
 
@@ -34,7 +31,7 @@ func (s Schedule) skips(k *Key, v *KeyVersion) Skipped {
 		return Skipped{v.Version, kept.Cause, kept.At}
 	}
 	if at := s.UnmovedWrite(k, v); !at.IsZero() {
-		return Skipped{v.Version, SkippedWritten, at}
+		return Skipped{v.Version, BecauseWritten, at}
 	}
 	return Skipped{}
 }

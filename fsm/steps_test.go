@@ -177,7 +177,7 @@ func TestIdlenessAloneNeverDestroys(t *testing.T) {
 	s.live(6)
 	s.hasStates(fsm.StateDestroyScheduled, fsm.StateActive)
 	s.isAskedFor()
-	s.endsHeld(fsm.InUseAsked)
+	s.endsHeld(fsm.BecauseAsked)
 }
 
 func expiring() fsm.Class {

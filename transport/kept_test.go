@@ -150,7 +150,7 @@ func TestAFailedSearchKeepsNothing(t *testing.T) {
 		if _, err := s.admin.VerifyMac(t.Context(), junk); kind.Of(err) != kind.NotVerified {
 			t.Fatal(err)
 		}
-		cause := map[uint32]fsm.SignOffCause{fsm.FinishedLevel: fsm.WithdrawnAsked, fsm.KeptLevel: fsm.WithdrawnSearched}[level]
+		cause := map[uint32]fsm.FateCause{fsm.FinishedLevel: fsm.BecauseAsked, fsm.KeptLevel: fsm.BecauseSearched}[level]
 		if v := s.versions()[0]; v.SignOff.WithdrawnFor != cause || v.Kept != nil {
 			t.Errorf("the sign-off is %+v, and the version is kept for %+v", v.SignOff, v.Kept)
 		}

@@ -108,7 +108,7 @@ func testWhoMaySignOff(t *testing.T, level uint32) {
 func TestOnlyARightfulCallerWithdrawsASignOff(t *testing.T) {
 	s := newStored(t, "aes-256-gcm")
 	signOff := func() { s.ok(s.admin.SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "k", Version: 1})) }
-	withdrawn := func(cause fsm.SignOffCause) {
+	withdrawn := func(cause fsm.FateCause) {
 		t.Helper()
 		if err := s.ifFinished(vaultpb.KeyAction_KEY_ACTION_DEACTIVATE); err == nil || s.first().GetFinish().GetWithdrawnFor() != string(cause) {
 			t.Fatalf("want it withdrawn as %s: %v, %v", cause, err, s.first())
@@ -116,12 +116,12 @@ func TestOnlyARightfulCallerWithdrawsASignOff(t *testing.T) {
 	}
 	signOff()
 	must(t, s.read(s.app))
-	withdrawn(fsm.WithdrawnUsed)
+	withdrawn(fsm.BecauseUsed)
 
 	s.change("k", 1, vaultpb.KeyAction_KEY_ACTION_SUSPEND)
 	signOff()
 	_ = s.read(s.app) // the suspension refuses it
-	withdrawn(fsm.WithdrawnAsked)
+	withdrawn(fsm.BecauseAsked)
 	asked := func(c *vaultpb.VersionCaller) bool {
 		return c.GetAction() == "asked" && fsm.Actor(c.GetPrincipal()).Name() == "app"
 	}

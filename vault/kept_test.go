@@ -133,7 +133,7 @@ func TestALateReadKeepsAVersionAndWarns(t *testing.T) {
 				a.t.Errorf("with %v raised here, an administrator is told %q", own, got)
 			}
 		}
-		if out := a.signOff(); len(out.Versions) != 0 || len(out.Skipped) != 1 || out.Skipped[0].Cause != fsm.KeptRead {
+		if out := a.signOff(); len(out.Versions) != 0 || len(out.Skipped) != 1 || out.Skipped[0].Cause != fsm.BecauseRead {
 			a.t.Errorf("a range: %+v", out)
 		}
 		a.Propose(fsm.WithdrawSignOff{Name: "k", Version: 1})
@@ -147,7 +147,7 @@ func TestARangeSkipsAPinnedWriteUntilARewrap(t *testing.T) {
 	withAging(t, fsm.Class{}, hsm.AES256GCM, func(a *aging) {
 		late := a.write(1)
 		a.read()
-		if out := a.signOff(); len(out.Versions) != 0 || len(out.Skipped) != 1 || out.Skipped[0].Cause != fsm.SkippedWritten {
+		if out := a.signOff(); len(out.Versions) != 0 || len(out.Skipped) != 1 || out.Skipped[0].Cause != fsm.BecauseWritten {
 			a.t.Fatalf("after the write: %+v", out)
 		}
 		_, _, err := a.crypto().Rewrap(a.t.Context(), a.app, "k", late, 0)

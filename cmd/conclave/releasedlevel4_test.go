@@ -19,7 +19,7 @@ func (s *shell) level4Works() {
 
 	// A restore removes holds and overrides, because every destruction must then be ordered again.
 	then := s.backupState()
-	if held := then.KeyRecord("held").VersionRecord(1).Held; held == nil || held.Cause != fsm.InUseAsked {
+	if held := then.KeyRecord("held").VersionRecord(1).Held; held == nil || held.Cause != fsm.BecauseAsked {
 		s.t.Errorf("in the backup, the hold of the destruction is %v", held)
 	}
 	if !then.KeyRecord("overridden").VersionRecord(1).InUseOverridden {

@@ -28,7 +28,7 @@ func (s *shell) level5Works() {
 	for what, kept := range map[string]bool{
 		"the sign-off":                      first("life/signed-off").SignedOff(),
 		"the condition of the destruction":  first("life/retired").DestroyIfFinished,
-		"the cancellation of a destruction": first("life/spared").Spared || keptFor(first("life/spared"), fsm.KeptCancelled),
+		"the cancellation of a destruction": first("life/spared").Spared || keptFor(first("life/spared"), fsm.BecauseCancelled),
 		"the time of the late write":        first("life/written").WrittenAt != 0,
 		"the lifetime of the CA's renewals": then.KeyRecord("pki/servers").Renewal.Life == 1000*24*time.Hour,
 		"where a credential was used":       usedFrom(then, "127.0.0.1"),

@@ -10,8 +10,8 @@ import (
 
 // level6Works uses what a release stored from feature level 6 on, on a node that serves its corpus.
 func (s *shell) level6Works() {
-	for key, cause := range map[string]fsm.KeepCause{
-		"life/used": fsm.KeptUsed, "held": fsm.KeptAsked, "life/withdrawn": fsm.KeptByCommand, "life/spared": fsm.KeptCancelled,
+	for key, cause := range map[string]fsm.FateCause{
+		"life/used": fsm.BecauseUsed, "held": fsm.BecauseAsked, "life/withdrawn": fsm.BecauseOrdered, "life/spared": fsm.BecauseCancelled,
 	} {
 		s.prints("key show "+key+" --field versions.0.finish.kept_for", string(cause))
 	}
@@ -49,6 +49,6 @@ func (s *shell) level6Works() {
 	}
 }
 
-func keptFor(v *fsm.KeyVersion, cause fsm.KeepCause) bool {
+func keptFor(v *fsm.KeyVersion, cause fsm.FateCause) bool {
 	return v.Kept != nil && v.Kept.Cause == cause
 }

@@ -33,16 +33,16 @@ func HowToSignOff(versions []*vaultpb.VersionDependants) (hints []string) {
 	return hints
 }
 
-var withdrawalTexts = map[fsm.SignOffCause]string{
-	fsm.WithdrawnByCommand: "by a command",
-	fsm.WithdrawnUsed:      "because it was used",
-	fsm.WithdrawnAsked:     "because a caller with the right asked for it",
-	fsm.WithdrawnPrimary:   "because it became the primary version again",
-	fsm.WithdrawnRestored:  "by a restore or a recovery",
-	fsm.WithdrawnCancelled: "because its destruction was cancelled",
-	fsm.WithdrawnHeld:      "because its destruction was held",
-	fsm.WithdrawnSearched:  "because a call that named no version may have been for it",
-	fsm.WithdrawnWritten:   "because an earlier write with it was reported afterwards",
+var withdrawalTexts = map[fsm.FateCause]string{
+	fsm.BecauseOrdered:   "by a command",
+	fsm.BecauseUsed:      "because it was used",
+	fsm.BecauseAsked:     "because a caller with the right asked for it",
+	fsm.BecausePrimary:   "because it became the primary version again",
+	fsm.BecauseRestored:  "by a restore or a recovery",
+	fsm.BecauseCancelled: "because its destruction was cancelled",
+	fsm.BecauseHeld:      "because its destruction was held",
+	fsm.BecauseSearched:  "because a call that named no version may have been for it",
+	fsm.BecauseWritten:   "because an earlier write with it was reported afterwards",
 }
 
 // Withdrawal says when and why a version's sign-off was withdrawn, or returns "".
@@ -50,10 +50,10 @@ func Withdrawal(f *vaultpb.VersionFinish) string {
 	if f.GetWithdrawnAt() == nil {
 		return ""
 	}
-	if f.GetSignedOffAt() == nil && fsm.SignOffCause(f.GetWithdrawnFor()) == fsm.WithdrawnCancelled {
+	if f.GetSignedOffAt() == nil && fsm.FateCause(f.GetWithdrawnFor()) == fsm.BecauseCancelled {
 		return "its destruction was cancelled on " + plain.Date(f.GetWithdrawnAt().AsTime()) + ", so only a sign-off finishes it"
 	}
-	cause := cmp.Or(withdrawalTexts[fsm.SignOffCause(f.GetWithdrawnFor())], "for the cause "+f.GetWithdrawnFor())
+	cause := cmp.Or(withdrawalTexts[fsm.FateCause(f.GetWithdrawnFor())], "for the cause "+f.GetWithdrawnFor())
 	return quote.Line("its sign-off was withdrawn on " + plain.Date(f.GetWithdrawnAt().AsTime()) + " " + cause)
 }
 

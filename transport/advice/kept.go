@@ -13,19 +13,19 @@ import (
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 )
 
-var keepTexts = map[fsm.KeepCause]string{
-	fsm.KeptByCommand:  "someone withdrew its sign-off or confirmed that it stays",
-	fsm.KeptCancelled:  "its destruction was cancelled",
-	fsm.KeptHeld:       "its destruction was held",
-	fsm.KeptUsed:       "it was used",
-	fsm.KeptAsked:      "a caller with the right asked for it",
-	fsm.KeptRead:       "it was read after its data lifetime",
-	fsm.SkippedWritten: "it had a write after its replacement, and no rewrap since",
+var keepTexts = map[fsm.FateCause]string{
+	fsm.BecauseOrdered:   "someone withdrew its sign-off or confirmed that it stays",
+	fsm.BecauseCancelled: "its destruction was cancelled",
+	fsm.BecauseHeld:      "its destruction was held",
+	fsm.BecauseUsed:      "it was used",
+	fsm.BecauseAsked:     "a caller with the right asked for it",
+	fsm.BecauseRead:      "it was read after its data lifetime",
+	fsm.BecauseWritten:   "it had a write after its replacement, and no rewrap since",
 }
 
 // KeepCause explains why a version is kept, or why a sign-off by range skips it.
 func KeepCause(cause string) string {
-	return cmp.Or(keepTexts[fsm.KeepCause(cause)], quote.Line("it has the cause "+cause))
+	return cmp.Or(keepTexts[fsm.FateCause(cause)], quote.Line("it has the cause "+cause))
 }
 
 // Kept says since when and why a version is kept, or returns "".
@@ -42,7 +42,7 @@ func UnmovedWrite(v *vaultpb.VersionDependants) string {
 	if v.GetUnmovedWriteAt() == nil || current || v.GetFinish().GetFinished() {
 		return ""
 	}
-	return "a sign-off by range skips it, because " + KeepCause(string(fsm.SkippedWritten)) +
+	return "a sign-off by range skips it, because " + KeepCause(string(fsm.BecauseWritten)) +
 		" (the write was on " + plain.Date(v.GetUnmovedWriteAt().AsTime()) + ")"
 }
 
@@ -83,7 +83,7 @@ func AfterSkip(key string, s *vaultpb.SkippedVersion, stopped bool) string {
 	switch {
 	case stopped:
 		return fmt.Sprintf("from feature level %d, a sign-off skips only this version; see: conclave level show", fsm.KeptLevel)
-	case fsm.KeepCause(s.GetCause()) == fsm.SkippedWritten:
+	case fsm.FateCause(s.GetCause()) == fsm.BecauseWritten:
 		return "rewrap that data and sign off again; if no data needs the version, run: " + byName
 	}
 	return "if no data needs it, someone who may destroy the key can run: " + byName

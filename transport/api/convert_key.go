@@ -107,7 +107,7 @@ func versionToPB(v fsm.KeyVersion) *vaultpb.KeyVersion {
 	if v.Paused() {
 		v.Reason = "suspended (" + v.Suspension.Reason + "); " + v.Reason
 	}
-	var heldFor fsm.InUse
+	var heldFor fsm.FateCause
 	if v.Held != nil {
 		heldFor = v.Held.Cause
 	}

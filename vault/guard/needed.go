@@ -19,7 +19,7 @@ func (t *tally) noteUse(s *fsm.State, op fsm.Action, who fsm.Actor, chosen *fsm.
 		return
 	}
 	// A use that follows a statement or a replacement is dated after it, even if this node's clock is slow.
-	stated := v.SignedOff() || (v.SignOff != nil && v.SignOff.WithdrawnFor == fsm.WithdrawnSearched)
+	stated := v.SignedOff() || (v.SignOff != nil && v.SignOff.WithdrawnFor == fsm.BecauseSearched)
 	if stated {
 		at = max(at, v.SignOff.At+1)
 	}

@@ -247,7 +247,7 @@ func TestAUseAfterASearchIsReportedAtOnce(t *testing.T) {
 		r.skew.Store(int64(-time.Minute))
 		r.call(fsm.OpDecrypt, nil)
 		r.sweep()
-		if kept := r.key().VersionRecord(1).Kept; kept == nil || kept.Cause != fsm.KeptUsed {
+		if kept := r.key().VersionRecord(1).Kept; kept == nil || kept.Cause != fsm.BecauseUsed {
 			r.t.Errorf("kept: %+v", kept)
 		}
 	})

@@ -142,7 +142,7 @@ func TestTheNextSweepWithdrawsASignOff(t *testing.T) {
 		r.reports(time.Second, r.call(fsm.OpVerifyMAC, 1), 0)
 		r.apply(fsm.SignOff{Name: "k", Below: 2})
 		r.reports(time.Second, r.call(fsm.OpVerifyMAC, 1)+1, 0)
-		if v := r.key().VersionRecord(1); v.SignOff.WithdrawnFor != fsm.WithdrawnUsed {
+		if v := r.key().VersionRecord(1); v.SignOff.WithdrawnFor != fsm.BecauseUsed {
 			t.Errorf("the sign-off is %+v", v.SignOff)
 		}
 	})

@@ -44,7 +44,7 @@ type VersionFinish struct {
 	Finish    fsm.Finish
 	Finished  bool
 	SignOff   *fsm.SignOffRecord
-	KeptFor   fsm.KeepCause // empty: it is not kept
+	KeptFor   fsm.FateCause // empty: it is not kept
 	KeptAt    fsm.Time
 	Undecided bool
 }

@@ -42,12 +42,12 @@ func (s *contents) level6Works(n *node) {
 // with a new revision and finish, and with no other change.
 func (s *contents) level6Keeps() {
 	s.t.Helper()
-	causes := map[string]fsm.KeepCause{}
+	causes := map[string]fsm.FateCause{}
 	if s.release.Level >= 4 {
-		causes["kept/held"] = fsm.KeptAsked
+		causes["kept/held"] = fsm.BecauseAsked
 	}
 	if s.release.Level >= 5 {
-		causes["kept/life/withdrawn"] = fsm.KeptByCommand
+		causes["kept/life/withdrawn"] = fsm.BecauseOrdered
 	}
 	for name, cause := range causes {
 		if got := s.new.ok("key get " + name + " --field versions.0.finish.kept_for"); got != string(cause) {

@@ -90,7 +90,7 @@ func isNews(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, now fsm.Time) bool {
 	if !protected && s.FeatureLevel() < fsm.FinishedLevel {
 		return false
 	}
-	doubted := v.SignOff != nil && v.SignOff.WithdrawnFor == fsm.WithdrawnSearched
+	doubted := v.SignOff != nil && v.SignOff.WithdrawnFor == fsm.BecauseSearched
 	keeps := s.FeatureLevel() >= fsm.KeptLevel && (doubted || v.DestroysConditionally()) && s.Schedule().Kept(k, v) == nil
 	use, _ := s.Ledger().Record(k.ID).Version(v.Version)
 	return v.SignedOff() || keeps || (protected && !v.DestroyAt.IsZero()) || !now.Before(use.LastAsked.Add(fsm.LastUseWithin))

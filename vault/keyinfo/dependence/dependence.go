@@ -11,7 +11,7 @@ import (
 const LedgerSkew = time.Minute
 
 // Asked is the action of a caller who had the right, and was refused because of the version's state. It is no use.
-const Asked = fsm.Action(fsm.InUseAsked)
+const Asked = fsm.Action(fsm.BecauseAsked)
 
 // Writes are the operations whose results only the same version's secret opens or verifies. A rewrap is recorded as an
 // encryption by the version that it moves the value to.

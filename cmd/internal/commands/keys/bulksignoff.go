@@ -37,7 +37,7 @@ func (j job) cutOff(k *vaultpb.Key) uint32 {
 // Otherwise a repeated or continued job would erase the evidence that a version is needed.
 func (j job) contradiction(v *vaultpb.VersionDependants) string {
 	f := v.GetFinish()
-	withdrawn := f.GetWithdrawnAt() != nil && fsm.SignOffCause(f.GetWithdrawnFor()) != fsm.WithdrawnRestored
+	withdrawn := f.GetWithdrawnAt() != nil && fsm.FateCause(f.GetWithdrawnFor()) != fsm.BecauseRestored
 	switch {
 	case f.GetFinished() && f.GetWithdrawnAt() == nil:
 		return ""
