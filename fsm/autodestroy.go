@@ -58,7 +58,7 @@ func (k *Key) mayBeInCloud(v *KeyVersion) bool {
 // demandForAutoDestroy asks for the approvals to destroy if a new class destroys versions. Its keys never ask for them again, and
 // applications may create keys in it under the name of a class that was deleted.
 func (c Class) demandForAutoDestroy(x *execution) error {
-	if c.AutoDestroy == 0 || x.state.FeatureLevel() < KeptLevel {
+	if c.AutoDestroy == 0 || !x.state.keepsVersions() {
 		return nil
 	}
 	return x.need("class "+c.Name+" destroys versions without asking again", x.state.Approvals().For(ActionDestroy.Deed(), &c)...)
@@ -79,22 +79,6 @@ func (k Key) retire(x *execution, n Version) error {
 	order.After = class.MinDestroyWait
 	order.changeAs(x, k)
 	return nil
-}
-
-// spare keeps a version whose destruction was cancelled. At FinishedLevel it keeps only an old one, and only until the next sign-off.
-func (k *Key) spare(x *execution, n Version) {
-	const reason = "its destruction was cancelled"
-	v, _ := k.Version(n)
-	switch level := x.state.FeatureLevel(); {
-	case level < FinishedLevel:
-	case x.state.Schedule().Finish(k, &v).By != "":
-		k.withdrawSignOff(x, n, BecauseCancelled, "", reason)
-	case level >= KeptLevel:
-		k.keepVersion(x, n, Keep{Cause: BecauseCancelled}, reason)
-	case n < k.Primary:
-		v.Spared = true
-		k.putVersion(x, v)
-	}
 }
 
 // restartPeriods is for a cluster that cannot tell how much of the time so far its users have had. Every wait that ends in

@@ -89,7 +89,7 @@ func (c ChangeKey) apply(x *execution) error {
 	if c.Action == ActionCancelDestroy {
 		cancelled, _ := x.state.Key(k.Name)
 		for _, n := range fit {
-			cancelled.spare(x, n)
+			cancelled.keepCancelled(x, n)
 		}
 	}
 	if c.meaning() == ActionCompromise && slices.ContainsFunc(fit, k.theftReaches) {
@@ -180,7 +180,7 @@ func (c ChangeKey) change(x *execution, k Key, fit []Version) {
 		if c.meaning() == ActionDeactivate && x.state.FeatureLevel() >= deactivationMarkLevel {
 			k.Versions[i].DeactivatedByCommand = true
 		}
-		protection := c.settleProtection(x, &k, &k.Versions[i])
+		protection := c.settleWait(x, &k, &k.Versions[i])
 		if c.Action == ActionActivate && v.Version > k.Primary {
 			k.makePrimary(x, v.Version)
 		}

@@ -139,7 +139,7 @@ func (c UpdateClass) apply(x *execution) error {
 	is.put(x, was)
 	x.emit(Event{Subject: classSubject(is.Name), Reason: c.Reason, Detail: is.told(was)})
 	if longer(was.DataLifetime, is.DataLifetime) {
-		x.noteEarlierReads(func(yield func(*Key) bool) { x.state.Classes().keys(is.Name, yield) })
+		x.keepOutlived(func(yield func(*Key) bool) { x.state.Classes().keys(is.Name, yield) })
 	}
 	return nil
 }
@@ -396,7 +396,7 @@ func (c SetKeyClass) apply(x *execution) error {
 		Detail: strings.TrimSpace("from="+was.Name+" class="+is.Name+" "+is.told(was)) + left,
 	})
 	if longer(was.DataLifetime, is.DataLifetime) {
-		x.noteEarlierReads(func(yield func(*Key) bool) { yield(&k) })
+		x.keepOutlived(func(yield func(*Key) bool) { yield(&k) })
 	}
 	return nil
 }

@@ -25,8 +25,8 @@
 //	KMIP                   object, objectcommands, objectnames, objectimport, objectclients
 //	AWS's APIs and Tang    awscredential, tang, tangnetworks
 //	dates and destruction  schedule, duecommand, ending, erasure, inuse, tombstone, finished, signoff, signoffgrant, reopen, steps,
-//	                       rollover, autodestroy, renewal, renewaldates, renewalorder, versionlimit, signoffrange, kept, keptreports,
-//	                       keptraise, keptrestore
+//	                       rollover, autodestroy, renewal, renewaldates, renewalorder, versionlimit
+//	a version's fate       fate, fatecauses, fatereports, faterestore, fatelevels, signoffrange
 //	classes                classes, classcommands, classcontrols, classorder, classvalid, admission, skipped
 //	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch
 //	use budgets            budget, budgetview, reserve, uses, useaccount, usecommands
@@ -56,6 +56,7 @@
 //	                   declares a level that is not released, as a new row of actions.go does: see levelneeds.go
 //	a class control    a field of Class, and a row in classcontrols.go. Tests ask for its API field, converters and flag
 //	a kind of object   a field of State and a row of kinds, both in state.go
+//	a version's fate   a transition in fate.go, which begins with the diagram of the rule
 //	a rule for use     a row of stops in permit.go; if it looks at more than the key and its class, also what
 //	                   vault/guard compares before it remembers an answer (decisions.go)
 //	an approval        its operation in the action's row, and x.demand or x.need before the command changes anything (approvals.go). The request follows by itself

@@ -77,7 +77,7 @@ func (c ExecuteDue) changeKey(x *execution) error {
 	switch {
 	case k.Revision != c.Revision || !x.alone && !c.Due.planned(x, k): // a restore repeats it even if the backup has no such date
 		return notDue(c.Due)
-	case c.Kind == DueDestroy && k.holdIfInUse(x, c.Version, ""):
+	case c.Kind == DueDestroy && k.holdIfNeeded(x, c.Version, ""):
 		return nil
 	case c.postpone(x, k):
 		return nil

@@ -272,17 +272,16 @@ func (k *Key) awaitOrder(x *execution) {
 	next.Versions = slices.Clone(k.Versions)
 	for i := range next.Versions {
 		v := &next.Versions[i]
-		if v.State != StateDestroyScheduled || (v.DestroyAt.IsZero() && v.Held == nil) {
-			continue
-		}
-		if v.DestroyIfFinished && v.Held != nil { // without the hold, its class would schedule it again
+		date := v.DestroyAt
+		if !v.interruptWait() {
 			continue
 		}
 		x.emit(Event{
-			Action: "key.hold", Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: v.Version, Detail: "destroy_at=" + stamp(v.DestroyAt),
+			Action: "key.hold", Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: v.Version,
+			Detail: "destroy_at=" + stamp(date),
 			Reason: "whether somebody has cancelled its destruction is not known: order it again, or cancel it",
 		})
-		v.DestroyAt, v.Held, v.InUseOverridden, waits = 0, nil, false, true
+		waits = true
 	}
 	if waits {
 		next.Revision = x.index

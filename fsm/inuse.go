@@ -115,68 +115,40 @@ func (c ChangeKey) checkInUse(x *execution, k *Key) error {
 	return x.state.NeedsOverride(k, c.Version, x.state.now)
 }
 
-// settleProtection updates the hold and the override of a version that the command has changed, and returns what its event adds.
-func (c ChangeKey) settleProtection(x *execution, k *Key, v *KeyVersion) (detail string) {
-	if c.Action == ActionDestroy || c.Action == ActionCancelDestroy {
-		v.DestroyIfFinished = c.IfFinished
-		v.DestroyUnlessKept = c.UnlessKept
-	}
-	if c.IfFinished {
-		detail = " finished=" + string(x.state.Schedule().Finish(k, v).By)
-	}
+// settleWait applies the command to the conditions and the hold of a version's destruction, and returns what its event adds.
+func (c ChangeKey) settleWait(x *execution, k *Key, v *KeyVersion) (detail string) {
 	switch {
-	case c.OverrideInUse:
-		detail = " override=in-use"
-		if cause, _ := x.state.inUse(k, v, x.state.now); cause != "" {
-			detail += " in_use=" + string(cause)
-		}
-		v.Held, v.InUseOverridden = nil, true
-	case c.Action == ActionDestroy || c.Action == ActionCancelDestroy:
-		v.Held, v.InUseOverridden = nil, false
-	case c.meaning() == ActionCompromise && v.Held != nil && !v.DestroysConditionally():
-		// The former date may have passed. A report needs no approval, so it must not destroy anything at once.
-		wait := max(v.Held.Wait, x.state.Classes().Record(k.Class).MinDestroyWait)
-		v.Held, v.DestroyAt = nil, x.state.now.Add(wait)
+	case c.Action == ActionDestroy:
+		detail = c.conditionDetail(x, k, v) // before the override hides that the version is in use
+		v.beginWait(c)
+	case c.Action == ActionCancelDestroy:
+		v.endWait()
+	case c.meaning() != ActionCompromise:
+		detail = c.conditionDetail(x, k, v)
+	case v.resumeAfterCompromise(x, k):
 		detail = " destroy_at=" + stamp(v.DestroyAt)
 	}
 	return detail
+}
+
+// conditionDetail says in an event what has finished the version, or which use the command overrides.
+func (c ChangeKey) conditionDetail(x *execution, k *Key, v *KeyVersion) string {
+	switch {
+	case c.OverrideInUse:
+		if cause, _ := x.state.inUse(k, v, x.state.now); cause != "" {
+			return " override=in-use in_use=" + string(cause)
+		}
+		return " override=in-use"
+	case c.IfFinished:
+		return " finished=" + string(x.state.Schedule().Finish(k, v).By)
+	}
+	return ""
 }
 
 // DestroysConditionally reports whether a job or a class has scheduled the version's destruction. Any call by a caller with the
 // right holds it from KeptLevel, whether or not the class protects versions in use.
 func (v *KeyVersion) DestroysConditionally() bool {
 	return v.State == StateDestroyScheduled && (v.DestroyIfFinished || v.DestroyUnlessKept)
-}
-
-// holdIfInUse takes the date from a version's destruction if it needs an override, and reports whether it did. The class's period counts
-// back from the order, because nobody could use the version afterwards. The event names no caller: see Misuse.
-func (k *Key) holdIfInUse(x *execution, version Version, caller Actor) bool {
-	v, _ := k.Version(version)
-	cause, why := x.state.inUse(k, &v, v.ChangedAt)
-	askedSinceRestore := v.DestructionInterrupted() && cause == BecauseAsked
-	if v.DestroyAt.IsZero() && !askedSinceRestore {
-		return false
-	}
-	if cause == "" && v.DestroyIfFinished && !x.state.Schedule().Finish(k, &v).Reached(x.state.now) {
-		cause = BecauseUnfinished
-		why = "it is no longer finished"
-	}
-	if cause == "" && v.DestroyUnlessKept && x.state.Schedule().Kept(k, &v) != nil {
-		cause = BecauseUnfinished
-		why = "it is kept"
-	}
-	if cause == "" {
-		return false
-	}
-	v.keep(x, v.evidenceOfHold(cause, caller))
-	x.emit(Event{
-		Action: actionHold, Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: version,
-		Reason: "its destruction waits for an officer, because " + why,
-		Detail: "destroy_at=" + stampOrNone(v.DestroyAt) + " in_use=" + string(cause),
-	})
-	v.Held, v.DestroyAt = &HeldDestruction{Cause: cause, Wait: max(v.DestroyAt.Sub(v.ChangedAt), 0)}, 0
-	k.putVersion(x, v)
-	return true
 }
 
 // CountHeld is how many versions have a HeldDestruction.

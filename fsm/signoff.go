@@ -82,12 +82,8 @@ func (c SignOff) apply(x *execution) error {
 		detail := fmt.Sprintf("below=%d grant=%s", c.Below, cmp.Or(c.Grant, "none"))
 		if c.Version != 0 {
 			detail = "named kept=" + cmp.Or(string(x.state.Schedule().skips(&k, v).Cause), "no")
-			v.NamedAt = x.state.now
 		}
-		v.SignOff = &SignOffRecord{At: x.state.now, By: x.entry.Actor}
-		if x.state.FeatureLevel() >= KeptLevel {
-			v.release()
-		}
+		v.signOff(x, c.Version != 0)
 		x.emit(Event{Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: n, Reason: c.Reason, Detail: detail})
 	}
 	x.state.setKey(k)
@@ -142,7 +138,7 @@ func (c WithdrawSignOff) apply(x *execution) error {
 	}
 	schedule := x.state.Schedule()
 	fits := func(v KeyVersion) bool {
-		if c.Version == v.Version && x.state.FeatureLevel() >= KeptLevel && schedule.Finish(&k, &v).By != "" {
+		if c.Version == v.Version && x.state.keepsVersions() && schedule.Finish(&k, &v).By != "" {
 			return true
 		}
 		return (v.SignedOff() || schedule.Undecided(&k, &v) != nil) && (c.Version == 0 || c.Version == v.Version)
@@ -155,14 +151,8 @@ func (c WithdrawSignOff) apply(x *execution) error {
 	}
 	x.result.KeyID = k.ID
 	for _, v := range k.Versions {
-		switch {
-		case !fits(v):
-		case v.SignedOff():
-			k.withdrawSignOff(x, v.Version, BecauseOrdered, "", c.Reason)
-			k.holdIfInUse(x, v.Version, "")
-		default:
-			k.keepVersion(x, v.Version, Keep{Cause: BecauseOrdered}, c.Reason)
-			k.holdIfInUse(x, v.Version, "")
+		if fits(v) {
+			k.keepOnRequest(x, v.Version, c.Reason)
 		}
 	}
 	return nil
@@ -182,42 +172,4 @@ func (c WithdrawSignOff) replay(r *restore) Taken {
 		}
 	}
 	return taken
-}
-
-// withdrawSignOff stores the key without a version's sign-off, and keeps the version if the cause is evidence. The event carries a
-// command, so that a restore by any release repeats it.
-func (k *Key) withdrawSignOff(x *execution, n Version, cause FateCause, caller Actor, reason string) {
-	v, _ := k.Version(n)
-	cancelled := cause == BecauseCancelled
-	v.SignOff = v.SignOff.withdrawn(x.state.now, cause)
-	v.Spared = v.Spared || (cancelled && x.state.FeatureLevel() < KeptLevel)
-	v.keep(x, Keep{Cause: cause, Caller: caller})
-	k.putVersion(x, v)
-	if cause != BecauseOrdered || x.result.Barrier != x.index {
-		x.command = must(EncodeCommand(WithdrawSignOff{Name: k.Name, Version: n, Reason: reason, Cancelled: cancelled}))
-		x.state.restriction = x.index
-	}
-	x.emit(Event{
-		Action: ActionWithdrawSignOff, Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: n, Reason: reason,
-		Detail: "cause=" + string(cause), Command: x.command,
-	})
-	x.command = nil
-}
-
-// withdrawAllSignOffs is for a cluster that has lost entries, any of which may have withdrawn one.
-func (x *execution) withdrawAllSignOffs() {
-	var signed []Key
-	x.state.scanKeys(func(name KeyName, k *Key) bool {
-		if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.SignedOff() }) {
-			signed = append(signed, *x.state.KeyRecord(name))
-		}
-		return true
-	})
-	for _, k := range signed {
-		for _, v := range k.Versions {
-			if v.SignedOff() {
-				k.withdrawSignOff(x, v.Version, BecauseRestored, "", "whether it was used after its sign-off is not known")
-			}
-		}
-	}
 }

@@ -35,18 +35,3 @@ func (s Schedule) skips(k *Key, v *KeyVersion) Skipped {
 	}
 	return Skipped{}
 }
-
-// FirstDisputed returns the first version that a range would newly sign off although it was seen to be needed. There is one only
-// below KeptLevel, where a range cannot skip it and the proposer must stop before it.
-func (s Schedule) FirstDisputed(k *Key, below Version) (first Skipped, found bool) {
-	if s.state.FeatureLevel() >= KeptLevel {
-		return Skipped{}, false
-	}
-	for i := range k.Versions {
-		v := &k.Versions[i]
-		if evidence := s.earlierEvidence(k, v); evidence != nil && v.Version < below && !v.SignedOff() {
-			return Skipped{v.Version, evidence.Cause, evidence.At}, true
-		}
-	}
-	return Skipped{}, false
-}

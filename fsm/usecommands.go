@@ -251,8 +251,7 @@ func (c RecordUse) apply(x *execution) error {
 		if validText("", string(used.By), maxActor) != nil { // a refusal would lose the evidence too
 			used.By = ""
 		}
-		k.noteNeed(x, used)
-		k.holdIfInUse(x, used.Version, used.By)
+		k.applyReport(x, used)
 	}
 	return nil
 }

@@ -83,15 +83,14 @@ misjudge_versions() {
     's/^\tcase v\.Spared:$/case planted == "silence-finishes" \&\& class.DataLifetime == 0: f = Finish{ByDataLifetime, k.lastWrite(v).Add(180 * 24 * MinPeriod)}; &/' \
     's/^func \(k \*Key\) ShowsWrites\(.*\{$/& if planted == "lifetime-covers-all" { return true }/' \
     's/^\tif v\.SignedOff\(\) &&/& planted != "sign-off-ignored" \&\&/'
-  edit fsm/keptreports.go \
-    's/^func \(k \*Key\) noteNeed\(.*\{$/& if planted == "late-write-ignored" \&\& used.WroteAt != 0 { return }/' \
+  edit fsm/fate.go \
+    's/^func \(k \*Key\) applyReport\(.*\{$/& if planted == "late-write-ignored" \&\& used.WroteAt != 0 { return }/' \
     's/^\tcase stated && used\.At\.After\(v\.SignOff\.At\)/& \&\& planted != "use-ignored"/' \
-    's/^\tcase stated && used\.Asked:$/& if planted == "attempt-ignored" { return }/'
-  edit fsm/signoff.go \
-    's/^func \(x \*execution\) withdrawAllSignOffs\(\) \{$/& if planted == "restore-keeps-sign-offs" { return }/'
-  edit fsm/keptrestore.go \
+    's/^\tcase stated && used\.Asked:$/& if planted == "attempt-ignored" { return true }/' \
+    's/^func \(x \*execution\) withdrawAllSignOffs\(\) \{$/& if planted == "restore-keeps-sign-offs" { return }/' \
+    's/^\tcase (v\.DestroyIfFinished && !s\.Finish)/case planted == "destruction-always-held" || \1/'
+  edit fsm/faterestore.go \
     's/^func \(\w+ lostEvidence\) replay\(.*\{$/& if planted == "withdrawal-not-replayed" { return Taken{} }/'
-  edit fsm/inuse.go 's/^\tif (cause == "" && v\.DestroyIfFinished)/if planted == "destruction-always-held" || \1/'
   edit cmd/internal/commands/keys/retirechoice.go 's/^\t\tcase dependence\.Gap:/& if planted == "gap-blocks" { return false }/'
 }
 

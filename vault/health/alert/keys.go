@@ -62,7 +62,9 @@ func versionsKept(f Facts) (all []calendar.Entry) {
 	return all
 }
 
-var calls = map[fsm.FateCause]string{fsm.BecauseRead: "read after its data lifetime", fsm.BecauseUsed: "used", fsm.BecauseAsked: "asked for"}
+var calls = map[fsm.FateCause]string{
+	fsm.BecauseRead: "read after its data lifetime", fsm.BecauseUsed: "used", fsm.BecauseAsked: "asked for",
+}
 
 func call(kept *fsm.Keep) string {
 	return calls[kept.Cause] + when(kept.Caller != "", " by %s", kept.Caller.Name())

@@ -5,6 +5,69 @@ import (
 	"slices"
 )
 
+// This file has the rules of fate.go for feature levels below 6, and the raise to level 6. Old log entries replay through them.
+//
+//	level 4  has holds, in classes with protect_in_use. It has no sign-offs and no lifetimes.
+//	level 5  has sign-offs and lifetimes, but no kept versions. A call withdraws a sign-off, and the next range signs the version
+//	         off again. No sign-off ends a hold. A cancellation makes a version Spared, so that no lifetime finishes it.
+//
+// A function whose name ends in BelowLevel6 does nothing from level 6, or is not called.
+
+// keepsVersions reports whether the cluster follows the rules in fate.go.
+func (s *State) keepsVersions() bool { return s.FeatureLevel() >= KeptLevel }
+
+// applyReportBelowLevel6 is applyReport without late reads and doubts. Nodes report a failed search as Asked there.
+func (k *Key) applyReportBelowLevel6(x *execution, used UsedVersion) {
+	k.recordWrite(x, used)
+	k.withdrawIfCalled(x, used)
+	k.holdIfNeeded(x, used.Version, used.By)
+}
+
+// spareBelowLevel6 is keepCancelled at level 5. It protects only an old version, and only until the next sign-off.
+func (k *Key) spareBelowLevel6(x *execution, n Version, reason string) {
+	switch v, _ := k.Version(n); {
+	case x.state.FeatureLevel() < FinishedLevel:
+	case x.state.Schedule().Finish(k, &v).By != "":
+		k.withdrawSignOff(x, n, BecauseCancelled, "", reason)
+	case n < k.Primary:
+		v.Spared = true
+		k.putVersion(x, v)
+	}
+}
+
+// spareCancelledBelowLevel6 stands in for addEvidence when a sign-off is withdrawn.
+func (v *KeyVersion) spareCancelledBelowLevel6(x *execution, withdrawnFor FateCause) {
+	if !x.state.keepsVersions() && withdrawnFor == BecauseCancelled {
+		v.Spared = true
+	}
+}
+
+// spareHeldBelowLevel6 stands in for addEvidence when a restore repeats a hold.
+func (v *KeyVersion) spareHeldBelowLevel6(x *execution, cause FateCause) {
+	if x.state.keepsVersions() {
+		return
+	}
+	v.Spared = true
+	if v.SignedOff() {
+		v.SignOff = v.SignOff.withdrawn(x.state.now, cause)
+	}
+}
+
+// FirstDisputed returns the first version that a range would newly sign off although it was seen to be needed. There is one only
+// below KeptLevel, where a range cannot skip it and the proposer must stop before it.
+func (s Schedule) FirstDisputed(k *Key, below Version) (first Skipped, found bool) {
+	if s.state.keepsVersions() {
+		return Skipped{}, false
+	}
+	for i := range k.Versions {
+		v := &k.Versions[i]
+		if evidence := s.earlierEvidence(k, v); evidence != nil && v.Version < below && !v.SignedOff() {
+			return Skipped{v.Version, evidence.Cause, evidence.At}, true
+		}
+	}
+	return Skipped{}, false
+}
+
 // earlierEvidence returns what a state below KeptLevel shows of a version being needed, or nil.
 func (s Schedule) earlierEvidence(k *Key, v *KeyVersion) *Keep {
 	record := cmp.Or(v.SignOff, new(SignOffRecord))
@@ -14,7 +77,7 @@ func (s Schedule) earlierEvidence(k *Key, v *KeyVersion) *Keep {
 		return nil
 	case v.Spared:
 		return &Keep{Cause: BecauseCancelled, At: at}
-	case keepRanks[cause] != 0:
+	case cause.isEvidence():
 		return &Keep{Cause: cause, At: at}
 	case v.Held != nil:
 		return &Keep{Cause: v.evidenceOfHold(v.Held.Cause, "").Cause, At: at}
@@ -30,7 +93,7 @@ func (s Schedule) earlierEvidence(k *Key, v *KeyVersion) *Keep {
 // withdraws it. The raise itself finds a version that is spared.
 func (s *State) Overruled(e Event) (withdrawal WithdrawSignOff, overruled bool) {
 	evidence := e.evidence()
-	needed := evidence != nil && (evidence.action == actionHold || keepRanks[evidence.cause] != 0)
+	needed := evidence != nil && (evidence.action == actionHold || evidence.cause.isEvidence())
 	if !needed && e.Action != ActionCancelDestroy {
 		return WithdrawSignOff{}, false
 	}
@@ -69,7 +132,7 @@ func (x *execution) raiseToKeptLevel() {
 			k.raiseVersion(x, v)
 		}
 	}
-	x.noteEarlierReads(func(yield func(*Key) bool) {
+	x.keepOutlived(func(yield func(*Key) bool) {
 		x.state.scanKeys(func(_ KeyName, k *Key) bool { return yield(k) })
 	})
 }
@@ -95,5 +158,5 @@ func (k *Key) raiseVersion(x *execution, v KeyVersion) {
 	if v.SignedOff() {
 		k.withdrawSignOff(x, v.Version, evidence.Cause, "", NeededBefore)
 	}
-	k.holdIfInUse(x, v.Version, "")
+	k.holdIfNeeded(x, v.Version, "")
 }

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"slices"
 	"time"
 )
@@ -36,8 +35,12 @@ const (
 )
 
 // keepRanks decides which of two causes a version records. A read is lowest, because a longer lifetime releases it. A person's
-// decision is highest, because it answers the warning about a call. Whatever has no rank keeps nothing.
-var keepRanks = map[FateCause]int{BecauseRead: 1, BecauseHeld: 2, BecauseUsed: 3, BecauseAsked: 3, BecauseOrdered: 4, BecauseCancelled: 4}
+// decision is highest, because it answers the warning about a call. Only evidence has a rank.
+var keepRanks = map[FateCause]int{
+	BecauseRead: 1, BecauseHeld: 2, BecauseUsed: 3, BecauseAsked: 3, BecauseOrdered: 4, BecauseCancelled: 4,
+}
+
+func (c FateCause) isEvidence() bool { return keepRanks[c] != 0 }
 
 // ByCall reports whether a call is the cause, so that no person has decided yet.
 func (c FateCause) ByCall() bool { return c == BecauseRead || c == BecauseUsed || c == BecauseAsked }
@@ -80,58 +83,6 @@ func (s Schedule) Undecided(k *Key, v *KeyVersion) *Keep {
 		return kept
 	}
 	return nil
-}
-
-// keep adds evidence to a version that the caller stores. A kept version never has a standing sign-off.
-func (v *KeyVersion) keep(x *execution, evidence Keep) {
-	if x.state.FeatureLevel() < KeptLevel || keepRanks[evidence.Cause] == 0 {
-		return
-	}
-	if v.SignedOff() {
-		v.SignOff = v.SignOff.withdrawn(x.state.now, evidence.Cause)
-	}
-	was := cmp.Or(v.Kept, new(Keep))
-	if keepRanks[evidence.Cause] > keepRanks[was.Cause] || (was.Cause == BecauseRead && evidence.Age > was.Age) {
-		evidence.At = cmp.Or(evidence.At, x.first, x.state.now)
-		v.Kept = &evidence
-	}
-	x.state.restriction = x.index // so that its event is saved beside the backups
-}
-
-// keepVersion stores the key with evidence for a version, and logs it.
-func (k *Key) keepVersion(x *execution, n Version, evidence Keep, reason string) {
-	v, _ := k.Version(n)
-	v.keep(x, evidence)
-	k.putVersion(x, v)
-	detail := "cause=" + string(evidence.Cause)
-	if evidence.Age != 0 {
-		detail += " age=" + evidence.Age.String()
-	}
-	x.emit(Event{
-		Action: actionKeep, Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: n, Reason: reason, Detail: detail,
-	})
-}
-
-// evidenceOfHold returns what the hold of a destruction shows. That is nothing if the hold only follows from a withdrawal that
-// keeps nothing.
-func (v *KeyVersion) evidenceOfHold(cause FateCause, caller Actor) Keep {
-	switch {
-	case cause == BecauseAsked || cause == BecauseUsed:
-		return Keep{Cause: cause, Caller: caller}
-	case v.Kept != nil && v.Kept.Cause == BecauseRead:
-		return Keep{Cause: BecauseUsed, Caller: v.Kept.Caller}
-	case cause == BecauseUnfinished && (v.withdrawnFor(BecauseSearched) || v.withdrawnFor(BecauseWritten)):
-		return Keep{}
-	}
-	return Keep{Cause: BecauseHeld}
-}
-
-// release answers a version's evidence with a sign-off. The class may then schedule a destruction again that was held.
-func (v *KeyVersion) release() {
-	v.Kept = nil
-	if v.DestroyIfFinished {
-		v.Held = nil
-	}
 }
 
 // checkNotKept refuses a command with UnlessKept if one of its versions is kept.
