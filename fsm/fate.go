@@ -43,7 +43,8 @@ import (
 // "In use" is State.inUse, which is false in a class without protect_in_use, and for a compromised version.
 //
 // A method of KeyVersion changes a copy that its caller stores. A method of Key stores the key and logs the event. Feature levels
-// below 6 have no kept versions, and their rules are in fatelevels.go.
+// below 6 have no kept versions, and their rules are in fatelevels.go. What a node sends is decided in fatereports.go and
+// signoffrange.go.
 
 // signOff finishes an old version. A range never reaches a kept version, because Schedule.Covers skips it. A sign-off by name
 // does, and it answers the evidence so far.
@@ -53,7 +54,8 @@ func (v *KeyVersion) signOff(x *execution, byName bool) {
 	if byName {
 		v.NamedAt = x.state.now
 	}
-	// Without the hold, a class with auto_destroy begins the wait again.
+	// Without the hold, a class with auto_destroy begins the wait again. A range would also end the hold of a version that is
+	// not kept. Level 6 is frozen with that fault, so proposers stop a range before such a version: see Schedule.FirstHeld.
 	if v.DestroyIfFinished && x.state.keepsVersions() {
 		v.Held = nil
 	}

@@ -4,6 +4,50 @@ import "strings"
 
 // This file says which calls speak against a version being finished. What their reports then do is in fate.go.
 
+// Refusal is a call by a caller with the right, which a version's state has refused.
+type Refusal struct {
+	Caller Actor
+	// Searched reports that the call named no version, matched none of the usable versions, and had to leave this version out.
+	Searched bool
+}
+
+// ReportOf returns what a node reports of a refusal, in the fields that the feature level has, and whether the ledger must hear of it.
+func (s Schedule) ReportOf(r Refusal, k *Key, v *KeyVersion, now Time) (used UsedVersion, send bool) {
+	used = UsedVersion{Key: k.ID, Version: v.Version}
+	switch {
+	case r.Searched && !v.SignedOff(): // the search may have meant any version, or none
+		return used, false
+	case !s.state.keepsVersions():
+		used.Asked = true
+	case r.Searched && !s.waitsOnSignOffAlone(k, v, now):
+		used.Searched = true
+	default:
+		// This includes a search that holds a destruction. As a doubt it would leave the version held and not kept, so that the
+		// job's next range could end the hold.
+		used.Asked = true
+		used.By = r.Caller
+	}
+	return used, s.refusalIsNews(k, v, now)
+}
+
+// waitsOnSignOffAlone reports whether a version's destruction is scheduled, and would be held if its sign-off were withdrawn.
+func (s Schedule) waitsOnSignOffAlone(k *Key, v *KeyVersion, now Time) bool {
+	otherwise := k.finishByTime(s.state.Classes().Record(k.Class), v, s.writesRecordedSince())
+	return v.State == StateDestroyScheduled && v.DestroyIfFinished && !otherwise.Reached(max(now, s.state.now))
+}
+
+// refusalIsNews is true for a refusal that holds a destruction, withdraws a sign-off or keeps the version. Any other refusal is
+// reported as rarely as uses are.
+func (s Schedule) refusalIsNews(k *Key, v *KeyVersion, now Time) bool {
+	protected := v.State == StateDestroyScheduled && s.state.Protects(k, v)
+	if !protected && s.state.FeatureLevel() < FinishedLevel {
+		return false
+	}
+	keeps := s.state.keepsVersions() && (v.withdrawnFor(BecauseSearched) || v.DestroysConditionally()) && s.Kept(k, v) == nil
+	use, _ := s.state.Ledger().Record(k.ID).Version(v.Version)
+	return v.SignedOff() || keeps || (protected && !v.DestroyAt.IsZero()) || !now.Before(use.LastAsked.Add(LastUseWithin))
+}
+
 // lateRead returns the evidence of a read that came after the version's data lifetime in a class. A sign-off by name has answered
 // all earlier reads.
 func (s Schedule) lateRead(class *Class, k *Key, v *KeyVersion, at Time) (evidence Keep, outlives bool) {

@@ -30,24 +30,33 @@ func (s Schedule) Finish(k *Key, v *KeyVersion) Finish {
 }
 
 func (s Schedule) finishIn(class *Class, k *Key, v *KeyVersion) Finish {
-	return k.finish(class, v, max(s.state.ledger.WritesSince, s.state.cluster.Unaccounted))
+	return k.finish(class, v, s.writesRecordedSince())
+}
+
+func (s Schedule) writesRecordedSince() Time {
+	return max(s.state.ledger.WritesSince, s.state.cluster.Unaccounted)
 }
 
 // finish is Schedule.Finish for a cluster that has recorded all writes since the given time.
 func (k *Key) finish(class *Class, v *KeyVersion, recordedSince Time) Finish {
-	var f Finish
 	if v.Version >= k.Primary || v.State >= StateDestroying || v.keptIn(class) != nil {
-		return f
+		return Finish{}
 	}
+	f := k.finishByTime(class, v, recordedSince)
+	if v.SignedOff() && !f.Reached(v.SignOff.At) {
+		f = Finish{BySignOff, v.SignOff.At}
+	}
+	return f
+}
+
+// finishByTime returns when an old version that is not kept is finished without a sign-off.
+func (k *Key) finishByTime(class *Class, v *KeyVersion, recordedSince Time) (f Finish) {
 	switch {
 	case v.Spared:
 	case !v.IssuedUntil.IsZero():
 		f = Finish{ByExpiry, v.IssuedUntil}
 	case k.hasLifetime(class, v):
 		f = Finish{ByDataLifetime, max(k.lastWrite(v), recordedSince).Add(class.DataLifetime)}
-	}
-	if v.SignedOff() && !f.Reached(v.SignOff.At) {
-		f = Finish{BySignOff, v.SignOff.At}
 	}
 	return f
 }

@@ -43,10 +43,12 @@ func (p *promise) outlived(n fsm.Version) bool {
 
 func (p *promise) kept(n fsm.Version) bool { return p.of(n).needed || p.outlived(n) }
 
+func (p *promise) expired(n fsm.Version) bool {
+	return p.lifetime != 0 && p.now-max(p.of(n).lastWrite, p.restoredAt) >= p.lifetime
+}
+
 func (p *promise) finished(n fsm.Version) bool {
-	e := p.of(n)
-	expired := p.lifetime != 0 && p.now-max(e.lastWrite, p.restoredAt) >= p.lifetime
-	return n < p.primary && !p.kept(n) && (e.signedOff || expired)
+	return n < p.primary && !p.kept(n) && (p.of(n).signedOff || p.expired(n))
 }
 
 func (p *promise) need(n fsm.Version) {
@@ -107,8 +109,12 @@ func (p *promise) write(n fsm.Version) {
 	e.unmoved = true
 }
 
-func (p *promise) search(n fsm.Version) {
-	if e := p.of(n); e.signedOff {
+// search is a failed search that had to leave the version out. Such noise is no evidence, with one exception: if it stops a
+// destruction that only a sign-off allowed, it counts as a call. One forged input then keeps the version.
+func (p *promise) search(n fsm.Version, waitsIfFinished bool) {
+	if e := p.of(n); e.signedOff && waitsIfFinished && !p.expired(n) {
+		p.need(n)
+	} else if e.signedOff {
 		e.signedOff = false
 		e.doubted, e.logged.doubted = true, true
 		e.interrupted = true

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -29,6 +30,7 @@ const (
 	faultOutlived = "a version is finished or destroyed although it was read after its data lifetime"
 	faultUnmoved  = "a range covers a late write that no rewrap has followed"
 	faultUnstated = "a version is finished or destroyed without a statement"
+	faultOverrule = "a version is destroyed after a hold or a keep, without a person's step in between"
 	faultStays    = "an undisputed version is not finished, is held, or is never destroyed"
 )
 
@@ -38,19 +40,31 @@ type world struct {
 	state   *fsm.State
 	clock   fsm.Time
 	promise promise
+	word    [2]lastWord
 	log     []fsm.Event
 	path    string
 	broken  bool
 }
 
+// lastWord is the latest decision about a version, for watchStops.
+type lastWord uint8
+
+const (
+	unopposed lastWord = iota
+	stopped            // it was held or kept
+	ordered            // a person has ordered its destruction by name, which only a hold or a cancellation stops
+)
+
 // search explores every sequence of steps from one state, breadth first.
 type search struct {
-	t      *testing.T
-	class  fsm.Class
-	grant  string
-	seen   map[[16]byte]bool
-	faults map[string]string // the shortest sequence for each
-	gone   int               // states in which a class or a job has destroyed a version
+	t         *testing.T
+	class     fsm.Class
+	grant     string
+	seen      map[[16]byte]bool
+	faults    map[string]string // the shortest sequence for each
+	as07      bool              // the nodes send what release 0.7 sent
+	overruled []string          // every sequence with faultOverrule
+	gone      int               // states in which a class or a job has destroyed a version
 }
 
 // step changes a world, and reports whether it was possible.
@@ -60,7 +74,8 @@ type step struct {
 }
 
 func (w *world) fault(what string) {
-	w.broken = true
+	// Release 0.7 leaves the oracle's path before it destroys anything, so there only the rule of watchStops may end a sequence.
+	w.broken = w.broken || !w.as07 || what == faultOverrule
 	if w.faults[what] == "" {
 		w.faults[what] = w.path
 	}
@@ -106,7 +121,8 @@ func (w *world) call(op fsm.Action, n fsm.Version) bool {
 	used := fsm.UsedVersion{At: w.clock.Add(time.Second)}
 	switch {
 	case !w.state.Permit(op, w.state.KeyRecord("k"), *v, "").Allowed:
-		used = fsm.UsedVersion{Asked: true}
+		w.refuse(n, fsm.Refusal{})
+		return true
 	case op == fsm.OpEncrypt:
 		used.WroteAt = used.At
 		w.promise.write(n)
@@ -121,6 +137,40 @@ func (w *world) call(op fsm.Action, n fsm.Version) bool {
 	}
 	w.report(n, used)
 	return true
+}
+
+// refuse reports a refused call if a node would.
+func (w *world) refuse(n fsm.Version, r fsm.Refusal) {
+	used, send := w.state.Schedule().ReportOf(r, w.state.KeyRecord("k"), w.version(n), w.clock)
+	if w.as07 && r.Searched {
+		used = fsm.UsedVersion{Searched: true}
+	}
+	if send {
+		w.report(n, used)
+	}
+}
+
+// signOffRange stops the range where a node would, and reports whether the state machine accepts it.
+func (w *world) signOffRange(below fsm.Version) bool {
+	if first, found := w.state.Schedule().FirstHeld(w.state.KeyRecord("k"), below); found && !w.as07 {
+		below = first.Version
+	}
+	return provided(w.apply(fsm.SignOff{Name: "k", Below: below, Grant: w.grant}), func() { w.promise.signOffRange(below) })
+}
+
+// trim sends what Vault's API does for min_encryption_version and then for trim. It reports whether a destruction was ordered.
+func (w *world) trim(below fsm.Version) (trimmed bool) {
+	for n := fsm.Version(1); n < below && below <= w.promise.primary; n++ {
+		if w.version(n).State.Doomed() {
+			continue
+		}
+		w.apply(ofK(fsm.ActionDeactivate, n, "superseded"))
+		if w.apply(fsm.ChangeKey{Name: "k", Version: n, Action: fsm.ActionDestroy, UnlessKept: w.keeps() && !w.as07}) {
+			w.promise.of(n).idle = true
+			trimmed = true
+		}
+	}
+	return trimmed
 }
 
 // destroy deactivates a version if necessary, and orders its destruction.
@@ -168,16 +218,19 @@ func versionSteps(n fsm.Version) []step {
 		{"write", func(w *world) bool { return w.call(fsm.OpEncrypt, n) }},
 		{"rewrap", func(w *world) bool { return w.call(fsm.OpRewrap, n) }},
 		{"search in vain for", func(w *world) bool {
-			return provided(w.version(n).SignedOff() && w.version(n).State != fsm.StateActive, func() {
-				w.promise.search(n)
-				w.report(n, fsm.UsedVersion{Searched: w.keeps(), Asked: !w.keeps()})
+			v := w.version(n)
+			return provided(v.SignedOff() && v.State != fsm.StateActive, func() {
+				w.promise.search(n, v.State == fsm.StateDestroyScheduled && v.DestroyIfFinished)
+				w.refuse(n, fsm.Refusal{Searched: true})
 			})
 		}},
-		{"the job signs off up to", func(w *world) bool {
-			return provided(w.apply(fsm.SignOff{Name: "k", Below: n + 1, Grant: w.grant}), func() { w.promise.signOffRange(n + 1) })
-		}},
+		{"the job signs off up to", func(w *world) bool { return w.signOffRange(n + 1) }},
+		{"trim up to", func(w *world) bool { return w.trim(n + 1) }},
 		{"sign off by name", func(w *world) bool {
-			return provided(w.apply(fsm.SignOff{Name: "k", Version: n}), func() { w.promise.signOffByName(n) })
+			return provided(w.apply(fsm.SignOff{Name: "k", Version: n}), func() {
+				w.promise.signOffByName(n)
+				w.release(n)
+			})
 		}},
 		{"withdraw", func(w *world) bool {
 			return provided(w.apply(fsm.WithdrawSignOff{Name: "k", Version: n}), func() { w.promise.need(n) })
@@ -191,7 +244,10 @@ func versionSteps(n fsm.Version) []step {
 		{"retire if finished", func(w *world) bool { return retire(w, true) }},
 		{"retire if idle", func(w *world) bool { return retire(w, false) }},
 		{"destroy by name", func(w *world) bool {
-			return provided(w.destroy(fsm.ChangeKey{Version: n}), func() { w.promise.of(n).named = true })
+			return provided(w.destroy(fsm.ChangeKey{Version: n}), func() {
+				w.promise.of(n).named = true
+				w.word[n-1] = ordered
+			})
 		}},
 	}
 }
@@ -225,6 +281,7 @@ func (w world) after(s step) *world {
 	if !s.do(&w) {
 		return nil
 	}
+	w.watchStops(&before)
 	for _, e := range w.log[len(before.log):] {
 		switch {
 		case e.Version == 0 || e.Version > 2:
@@ -236,6 +293,40 @@ func (w world) after(s step) *world {
 	}
 	w.judge()
 	return &w
+}
+
+// watchStops enforces a rule that does not come from the oracle: after a hold or a keep, only a person's step leads to the
+// destruction. It takes the state machine's word for what is held or kept, whatever the cause. A person's steps are a sign-off by
+// name, a destruction by name, and a longer lifetime that releases the version.
+func (w *world) watchStops(before *world) {
+	for _, e := range w.log[len(before.log):] {
+		switch {
+		case e.Version == 0 || e.Version > 2:
+		case e.Action == "key.hold" || e.Action == fsm.ActionCancelDestroy:
+			w.word[e.Version-1] = stopped
+		case e.Action == "key.destroying" && w.word[e.Version-1] == stopped:
+			w.fault(faultOverrule)
+			w.overruled = append(w.overruled, w.path)
+		}
+	}
+	for _, n := range []fsm.Version{1, 2} {
+		switch was, is := before.isKept(n), w.isKept(n); {
+		case is && !was && w.word[n-1] != ordered:
+			w.word[n-1] = stopped
+		case was && !is && w.promise.lifetime > before.promise.lifetime:
+			w.release(n)
+		}
+	}
+}
+
+func (w *world) release(n fsm.Version) {
+	if w.word[n-1] == stopped {
+		w.word[n-1] = unopposed
+	}
+}
+
+func (w *world) isKept(n fsm.Version) bool {
+	return w.state.Schedule().Kept(w.state.KeyRecord("k"), w.version(n)) != nil
 }
 
 func (w *world) judgeDestruction(n fsm.Version) {
@@ -321,6 +412,7 @@ func (b backup) restore(lost *world) *world {
 	w := &world{search: b.search, clock: max(lost.clock, b.begun.Time()).Add(time.Second)}
 	w.path = fmt.Sprintf("%s; restore the backup from after [%s] (complete: %t)", lost.path, b.path, b.complete)
 	w.promise = b.promise.restore(lost.promise, b.complete)
+	w.word = lost.word
 	matters := slices.DeleteFunc(slices.Clone(lost.log[len(b.log):]), func(e fsm.Event) bool { return !e.MattersToRestore() })
 	m := fsm.Continue(b.begun)
 	_, events, err := m.Replay(w.clock, alice, fsm.LostLog{Events: matters})
@@ -371,7 +463,7 @@ func (w *world) identity() [16]byte {
 			text = fmt.Append(text, "signed", in(v.SignOff.At), v.SignOff.WithdrawnFor)
 		}
 	}
-	sum := sha256.Sum256(fmt.Append(text, facts, p))
+	sum := sha256.Sum256(fmt.Append(text, facts, p, w.word))
 	return [16]byte(sum[:])
 }
 
@@ -407,6 +499,10 @@ func (w *world) successors(first *world, steps []step, yield func(*world)) {
 
 // explore checks every sequence of so many steps, for a key with three versions.
 func explore(t *testing.T, level uint32, class fsm.Class, depth int) *search {
+	return firstWorld(t, level, class).explore(depth)
+}
+
+func firstWorld(t *testing.T, level uint32, class fsm.Class) *world {
 	fsm.WithoutAudit(t)
 	s := retiring{cluster(t, true)}
 	s.raiseTo(level)
@@ -423,8 +519,24 @@ func explore(t *testing.T, level uint32, class fsm.Class, depth int) *search {
 	s.must(granting(right))
 
 	all := &search{t: t, class: class, grant: right.ID(), seen: map[[16]byte]bool{}, faults: map[string]string{}}
-	first := &world{search: all, state: s.m.State(), clock: s.clock, promise: promise{primary: 3}, path: "start"}
+	return &world{search: all, state: s.m.State(), clock: s.clock, promise: promise{primary: 3}, path: "start"}
+}
+
+// take returns the world after the named steps.
+func (w *world) take(names ...string) *world {
 	steps := allSteps()
+	for _, name := range names {
+		next := w.after(steps[slices.IndexFunc(steps, func(s step) bool { return s.name == name })])
+		if next == nil {
+			w.t.Fatalf("%s: the step %q is not possible", w.path, name)
+		}
+		w = next
+	}
+	return w
+}
+
+func (w *world) explore(depth int) *search {
+	first, all, steps := w, w.search, allSteps()
 	for frontier := []*world{first}; depth > 0; depth-- {
 		var next []*world
 		for _, w := range frontier {
@@ -477,6 +589,40 @@ func TestTheExhaustiveCheckFindsTheFaultsOfLevel5(t *testing.T) {
 	for _, fault := range []string{faultNeeded, faultOutlived, faultUnmoved} {
 		if t.Logf("%s: %s", fault, found.faults[fault]); found.faults[fault] == "" {
 			t.Errorf("it has not found this, only %q", slices.Sorted(maps.Keys(found.faults)))
+		}
+	}
+}
+
+// The state machine is that of release 0.7, whose faults were in what the nodes sent.
+func TestTheExhaustiveCheckFindsTheJobsThatOverruledAPerson(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	for class, want := range map[string]string{
+		"auto_destroy":  "the job signs off up to 1; time passes; search in vain for 1; the job signs off up to 1",
+		"no protection": "cancel 1; trim up to 1",
+	} {
+		first := firstWorld(t, fsm.KeptLevel, searchedClasses()[class])
+		first.as07 = true
+		found := first.explore(4).overruled
+		if !slices.ContainsFunc(found, func(path string) bool { return strings.Contains(path, want) }) {
+			t.Errorf("in the class %q, none of the %d sequences that overrule a person has %q", class, len(found), want)
+		}
+	}
+}
+
+// Release 0.7 may have left a version held and not kept. So can a node whose report of a search arrives late.
+func TestNoSequenceEndsAHoldThatADoubtCaused(t *testing.T) {
+	for as07, overrules := range map[bool]bool{true: true, false: false} {
+		w := firstWorld(t, fsm.KeptLevel, searchedClasses()["auto_destroy"]).take("the job signs off up to 1", "time passes")
+		w = w.after(step{"a doubt holds 1", func(w *world) bool {
+			w.promise.search(1, false)
+			w.report(1, fsm.UsedVersion{Searched: true})
+			return w.version(1).Held != nil && !w.isKept(1)
+		}})
+		w.as07 = as07
+		if found := w.explore(2); (len(found.overruled) > 0) != overrules || (!as07 && len(found.faults) > 0) {
+			t.Errorf("as release 0.7: %t; the faults are %q", as07, found.faults)
 		}
 	}
 }

@@ -1,5 +1,7 @@
 package fsm
 
+import "cmp"
+
 // Skipped is a version that a range leaves out.
 type Skipped struct {
 	Version Version
@@ -34,4 +36,16 @@ func (s Schedule) skips(k *Key, v *KeyVersion) Skipped {
 		return Skipped{v.Version, BecauseWritten, at}
 	}
 	return Skipped{}
+}
+
+// FirstHeld returns the first version of a range whose destruction is held although the version is not kept. Apply would not skip
+// it, and the sign-off would end the hold, so the proposer must stop the range before it. Below KeptLevel no sign-off ends a hold.
+func (s Schedule) FirstHeld(k *Key, below Version) (first Skipped, found bool) {
+	for i := range k.Versions {
+		v := &k.Versions[i]
+		if v.Version < below && v.Held != nil && s.state.keepsVersions() && s.Kept(k, v) == nil && !v.SignedOff() {
+			return Skipped{v.Version, BecauseUnfinished, cmp.Or(v.SignOff, new(SignOffRecord)).WithdrawnAt}, true
+		}
+	}
+	return Skipped{}, false
 }

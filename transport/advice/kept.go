@@ -14,13 +14,14 @@ import (
 )
 
 var keepTexts = map[fsm.FateCause]string{
-	fsm.BecauseOrdered:   "someone withdrew its sign-off or confirmed that it stays",
-	fsm.BecauseCancelled: "its destruction was cancelled",
-	fsm.BecauseHeld:      "its destruction was held",
-	fsm.BecauseUsed:      "it was used",
-	fsm.BecauseAsked:     "a caller with the right asked for it",
-	fsm.BecauseRead:      "it was read after its data lifetime",
-	fsm.BecauseWritten:   "it had a write after its replacement, and no rewrap since",
+	fsm.BecauseOrdered:    "someone withdrew its sign-off or confirmed that it stays",
+	fsm.BecauseCancelled:  "its destruction was cancelled",
+	fsm.BecauseHeld:       "its destruction was held",
+	fsm.BecauseUsed:       "it was used",
+	fsm.BecauseAsked:      "a caller with the right asked for it",
+	fsm.BecauseRead:       "it was read after its data lifetime",
+	fsm.BecauseWritten:    "it had a write after its replacement, and no rewrap since",
+	fsm.BecauseUnfinished: "its destruction is held for an officer", // only a range that stops has this cause
 }
 
 // KeepCause explains why a version is kept, or why a sign-off by range skips it.
@@ -77,29 +78,42 @@ func UndecidedVersions(k *vaultpb.Key) (all []string) {
 	return all
 }
 
-// AfterSkip returns the next step for a version that a sign-off has left out. stopped is that of the reply.
+// StoppedAt reports whether a sign-off has left out all later versions too.
+func StoppedAt(reply *vaultpb.SignOffReply, s *vaultpb.SkippedVersion) bool {
+	skipped := reply.GetSkipped()
+	return reply.GetStopped() && s == skipped[len(skipped)-1]
+}
+
+// AfterSkip returns the next step for a version that a sign-off has left out. stopped is the result of StoppedAt.
 func AfterSkip(key string, s *vaultpb.SkippedVersion, stopped bool) string {
 	byName := signOffByName(key, s.GetVersion())
-	switch {
+	switch cause := fsm.FateCause(s.GetCause()); {
+	case cause == fsm.BecauseUnfinished:
+		return "an officer either keeps it (" + cancelDestroy(key, s.GetVersion()) + "), or states that no data needs it (" + byName + ")"
 	case stopped:
 		return fmt.Sprintf("from feature level %d, a sign-off skips only this version; see: conclave level show", fsm.KeptLevel)
-	case fsm.FateCause(s.GetCause()) == fsm.BecauseWritten:
+	case cause == fsm.BecauseWritten:
 		return "rewrap that data and sign off again; if no data needs the version, run: " + byName
 	}
 	return "if no data needs it, someone who may destroy the key can run: " + byName
 }
 
+func cancelDestroy(key string, version uint32) string {
+	return suggest.Command("conclave key cancel-destroy %s --version %d", key, version)
+}
+
 // Skips names the versions that a sign-off has left out, with one clause for each cause.
 func Skips(reply *vaultpb.SignOffReply) []string {
-	verb := "skipped "
-	if reply.GetStopped() {
-		verb = "stopped at "
+	skipped := reply.GetSkipped()
+	var clauses, stop []string
+	if last := len(skipped) - 1; last >= 0 && reply.GetStopped() {
+		stop = []string{fmt.Sprintf("stopped at version %d (%s)", skipped[last].GetVersion(), KeepCause(skipped[last].GetCause()))}
+		skipped = skipped[:last]
 	}
-	var clauses []string
-	for _, g := range groupVersions(reply.GetSkipped(), (*vaultpb.SkippedVersion).GetCause) {
-		clauses = append(clauses, verb+VersionRanges(g.versions)+" ("+KeepCause(g.shared)+")")
+	for _, g := range groupVersions(skipped, (*vaultpb.SkippedVersion).GetCause) {
+		clauses = append(clauses, "skipped "+VersionRanges(g.versions)+" ("+KeepCause(g.shared)+")")
 	}
-	return clauses
+	return append(clauses, stop...)
 }
 
 // Destructions says when the versions of a sign-off will be destroyed, or would be after a dry run.

@@ -38,6 +38,9 @@ func (p *Plane) lead(ctx context.Context, from fsm.NodeID, asked proposal) (fsm.
 		if err := p.mayPropose(from, asked.Caller, e); err != nil {
 			return fsm.Result{}, err
 		}
+		if err := checkRangeEndsNoHold(p.State(), e); err != nil {
+			return fsm.Result{}, err
+		}
 	}
 	if fsm.Dated(e.Command) {
 		if err := p.Clock.Fit(ctx); err != nil {

@@ -42,3 +42,19 @@ func (p *Plane) CollectUses(ctx context.Context, c fsm.Command) error {
 		return nil
 	})...)
 }
+
+// checkRangeEndsNoHold refuses a sign-off whose range would end the hold of a destruction. The node that was called has stopped the
+// range already, unless it runs release 0.7, or the reports that the leader has just collected caused the hold.
+func checkRangeEndsNoHold(s *fsm.State, e fsm.Entry) error {
+	signOff, is := e.Command.(fsm.SignOff)
+	k := s.KeyRecord(signOff.Name)
+	if !is || k == nil || signOff.Below > k.Primary || s.Remembers(e.Actor, e.RequestID) {
+		return nil
+	}
+	if first, found := s.Schedule().FirstHeld(k, signOff.Below); found {
+		return &Refused{Code: fsm.CodeState, Message: fmt.Sprintf(
+			"the destruction of key %s version %d is held for an officer, so a range must stop before it: sign off again, with --below %[2]d",
+			k.Name, first.Version)}
+	}
+	return nil
+}

@@ -17,7 +17,7 @@ type SignedOff struct {
 	Needs    fsm.Needs     // of a dry run
 
 	Skipped      []fsm.Skipped
-	Stopped      bool       // at the skipped version, because the feature level cannot skip it
+	Stopped      bool       // at the last skipped version, because Apply would not skip it
 	Destructions []fsm.Loss // of covered versions, by their class
 
 	// OtherCount is how many others have called those versions. Others names them, if the caller may see names.
@@ -38,8 +38,7 @@ func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.Re
 	var out SignedOff
 	if k := s.KeyRecord(cmd.Name); k != nil && cmd.Version == 0 {
 		cmd.Grant = policy.SignOffGrant(s, c, k)
-		first, disputed := s.Schedule().FirstDisputed(k, cmd.Below)
-		if disputed && cmd.Below <= k.Primary && policy.ReliesOnSignOff(s, c, k) {
+		if first, stops := rangeStop(s, c, k, cmd.Below); stops {
 			cmd.Below = first.Version
 			out.Skipped = []fsm.Skipped{first}
 			out.Stopped = true
@@ -66,6 +65,18 @@ func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.Re
 		out.Index = s.Applied()
 	}
 	return out, nil
+}
+
+// rangeStop returns the version before which a range must end.
+func rangeStop(s *fsm.State, c policy.Principal, k *fsm.Key, below fsm.Version) (first fsm.Skipped, stops bool) {
+	if below > k.Primary { // Apply refuses the range, and stopping it would hide the mistake
+		return fsm.Skipped{}, false
+	}
+	// Below fsm.KeptLevel there is no sign-off by name, so an officer's range must be able to overrule evidence.
+	if first, stops = s.Schedule().FirstDisputed(k, below); stops {
+		return first, policy.ReliesOnSignOff(s, c, k)
+	}
+	return s.Schedule().FirstHeld(k, below)
 }
 
 // withLatestUses returns a state that has the nodes' unreported uses of the key, if this node decides what the sign-off covers.
@@ -97,7 +108,7 @@ func (ds *Dependants) trySignOff(ctx context.Context, s *fsm.State, c policy.Pri
 func (out *SignedOff) addVersions(s *fsm.State, cmd fsm.SignOff, now fsm.Time) {
 	covered, skipped := s.Schedule().Covers(&out.Key, cmd)
 	out.Versions = covered
-	out.Skipped = append(out.Skipped, skipped...)
+	out.Skipped = append(skipped, out.Skipped...)
 	dates := s.Schedule().AutoDestructions(&out.Key, now)
 	for _, n := range covered {
 		if at, planned := dates[n]; planned {

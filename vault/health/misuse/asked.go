@@ -49,8 +49,9 @@ func (m *Monitor) noteAsked(s *fsm.State, c Call) {
 			Time: m.uses.Now(), KeyID: string(k.ID), Version: uint32(v.Version), Action: string(dependence.Asked),
 			Principal: string(c.Caller.ID), Address: c.Address,
 		})
-		if !c.verifies() && isNews(s, k, v, fsm.TimeOf(now)) {
-			m.queueAsked(c.attempt(s, k, v))
+		refusal := fsm.Refusal{Caller: c.Caller.ID, Searched: c.Searched}
+		if report, send := s.Schedule().ReportOf(refusal, k, v, fsm.TimeOf(now)); send && !c.verifies() {
+			m.queueAsked(report)
 		}
 	}
 }
@@ -59,21 +60,6 @@ func (m *Monitor) noteAsked(s *fsm.State, c Call) {
 // need for the version.
 func (c Call) verifies() bool { return c.Action == fsm.OpVerify }
 
-// attempt is the report of the call, in the fields that the feature level has.
-func (c Call) attempt(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion) fsm.UsedVersion {
-	used := fsm.UsedVersion{Key: k.ID, Version: v.Version}
-	switch {
-	case s.FeatureLevel() < fsm.KeptLevel:
-		used.Asked = true
-	case c.Searched:
-		used.Searched = true
-	default:
-		used.Asked = true
-		used.By = c.Caller.ID
-	}
-	return used
-}
-
 // stopped reports whether a version that may have data is suspended, held or has ended.
 func stopped(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion) bool {
 	if v.State == fsm.StateActive {
@@ -81,19 +67,6 @@ func stopped(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion) bool {
 		return cluster.Lockdown(k) != nil || cluster.Hold.Holds(k)
 	}
 	return v.State > fsm.StateActive && v.State < fsm.StateDestroying
-}
-
-// isNews reports whether the ledger must hear of an attempt. One that holds no destruction, withdraws no sign-off and keeps no
-// version is reported as rarely as uses are.
-func isNews(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, now fsm.Time) bool {
-	protected := v.State == fsm.StateDestroyScheduled && s.Protects(k, v)
-	if !protected && s.FeatureLevel() < fsm.FinishedLevel {
-		return false
-	}
-	doubted := v.SignOff != nil && v.SignOff.WithdrawnFor == fsm.BecauseSearched
-	keeps := s.FeatureLevel() >= fsm.KeptLevel && (doubted || v.DestroysConditionally()) && s.Schedule().Kept(k, v) == nil
-	use, _ := s.Ledger().Record(k.ID).Version(v.Version)
-	return v.SignedOff() || keeps || (protected && !v.DestroyAt.IsZero()) || !now.Before(use.LastAsked.Add(fsm.LastUseWithin))
 }
 
 // ReportAsked returns nil when every attempt so far that the ledger must hear of is committed.

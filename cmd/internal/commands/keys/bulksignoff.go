@@ -87,7 +87,10 @@ func (j job) clusterSkips(
 	if keybatch.StopsAll(err) {
 		return nil, err
 	}
-	if err != nil || reply.GetStopped() { // the job's own check then applies to every version, and the sign-off reports a refusal
+	held := func(s *vaultpb.SkippedVersion) bool { return fsm.FateCause(s.GetCause()) == fsm.BecauseUnfinished }
+	cannotSkip := reply.GetStopped() && !slices.ContainsFunc(reply.GetSkipped(), held) // below fsm.KeptLevel
+	// The job's own check then applies to every version, and the sign-off reports a refusal.
+	if err != nil || cannotSkip {
 		return nil, nil
 	}
 	return reply, nil
@@ -135,7 +138,11 @@ func (j job) signOffKey(ctx context.Context, c *client.Client, k chosenKey, dry 
 		return slices.Contains(out.reply.GetVersions(), v.GetVersion())
 	})
 	if skipped := out.reply.GetSkipped(); len(skipped) > 0 {
-		clauses = append(clauses, advice.AfterSkip(k.Name, skipped[0], out.reply.GetStopped()))
+		first := skipped[0]
+		if out.reply.GetStopped() { // that version blocks all later ones
+			first = skipped[len(skipped)-1]
+		}
+		clauses = append(clauses, advice.AfterSkip(k.Name, first, out.reply.GetStopped()))
 	}
 	if stopped != "" && !out.reply.GetStopped() {
 		clauses = append(clauses, stopped)

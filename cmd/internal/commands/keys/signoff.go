@@ -116,10 +116,11 @@ func showSignOff(e *cli.Env, req *vaultpb.SignOffRequest, reply *vaultpb.SignOff
 	skipped := []any{} // any: as cli.Object holds lists
 	for _, s := range reply.GetSkipped() {
 		what := "is skipped"
-		if reply.GetStopped() {
+		stopped := advice.StoppedAt(reply, s)
+		if stopped {
 			what = "and all later ones are left out"
 		}
-		next := advice.AfterSkip(req.GetName(), s, reply.GetStopped())
+		next := advice.AfterSkip(req.GetName(), s, stopped)
 		e.Say("warning: version %d %s, because %s (%s); %s", s.GetVersion(), what, advice.KeepCause(s.GetCause()),
 			plain.Date(s.GetAt().AsTime()), next)
 		skipped = append(skipped, cli.Message(s.ProtoReflect()).With("next_step", next))
