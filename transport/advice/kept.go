@@ -78,6 +78,21 @@ func UndecidedVersions(k *vaultpb.Key) (all []string) {
 	return all
 }
 
+// Untrimmed names the versions below a given one that a trim leaves to a person, because they are kept or held.
+func Untrimmed(k *vaultpb.Key, below uint32) (all []string) {
+	for _, v := range k.GetVersions() {
+		why := Kept(v.GetFinish())
+		if v.GetDestructionHeldFor() != "" {
+			why = KeepCause(string(fsm.BecauseUnfinished))
+		}
+		if v.GetVersion() < below && v.GetDestroyAt() == nil && why != "" {
+			all = append(all, fmt.Sprintf("version %d is not trimmed: %s; if no data needs it, an officer can run: %s", v.GetVersion(), why,
+				suggest.Command("conclave key destroy %s --version %d", k.GetName(), v.GetVersion())))
+		}
+	}
+	return all
+}
+
 // StoppedAt reports whether a sign-off has left out all later versions too.
 func StoppedAt(reply *vaultpb.SignOffReply, s *vaultpb.SkippedVersion) bool {
 	skipped := reply.GetSkipped()

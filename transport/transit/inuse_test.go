@@ -1,6 +1,8 @@
 package transit_test
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -39,6 +41,61 @@ func TestAProtectedVersionIsNeitherDeletedNorTrimmed(t *testing.T) {
 	if versions()[0].Held == nil {
 		t.Error("a decryption has not held the trimmed version")
 	}
+}
+
+// trimmable returns a world whose key shop/k has four versions, of which the first three may be trimmed, and their ciphertexts.
+func trimmable(t *testing.T) (w *world, decrypts []string) {
+	w = start(t)
+	w.expect(200, "", "owner", "PUT", "shop/keys/k", `{}`)
+	for range 3 {
+		data := w.expect(200, "", "owner", "PUT", "shop/encrypt/k", `{"plaintext": "aGk="}`)
+		decrypts = append(decrypts, fmt.Sprintf(`{"ciphertext": %q}`, data["ciphertext"]))
+		w.expect(200, "", "owner", "PUT", "shop/keys/k/rotate", `{}`)
+	}
+	w.expect(200, "", "owner", "PUT", "shop/keys/k/config",
+		`{"deletion_allowed": true, "min_decryption_version": 4, "min_encryption_version": 4}`)
+	return w, decrypts
+}
+
+// wantDated checks which versions of shop/k have a date of destruction.
+func (w *world) wantDated(want ...fsm.Version) {
+	w.t.Helper()
+	var got []fsm.Version
+	for _, v := range w.Node("n1").Replica.State().KeyRecord("shop/k").Versions {
+		if !v.DestroyAt.IsZero() {
+			got = append(got, v.Version)
+		}
+	}
+	if !slices.Equal(got, want) {
+		w.t.Errorf("versions %v have a date of destruction, want %v", got, want)
+	}
+}
+
+func TestATrimLeavesKeptAndHeldVersions(t *testing.T) {
+	t.Parallel()
+	w, decrypts := trimmable(t)
+	trim := func(says string) {
+		t.Helper()
+		w.expect(200, says, "owner", "PUT", "shop/keys/k/trim", `{"min_available_version": 4}`)
+	}
+	trim("")
+	w.wantDated(1, 2, 3)
+	cancel := &vaultpb.ChangeKeyRequest{Name: "shop/k", Version: 2, Action: vaultpb.KeyAction_KEY_ACTION_CANCEL_DESTROY}
+	w.must(w.admin.ChangeKey(t.Context(), cancel))
+	w.expect(400, "", "owner", "PUT", "shop/decrypt/k", decrypts[2]) // the class has no protect_in_use
+	for _, n := range w.Nodes() {
+		w.must(nil, n.Misuse.ReportAsked(t.Context()))
+	}
+	trim("version 2 is not trimmed: kept since")
+	trim("version 3 is not trimmed: its destruction is held for an officer")
+	w.wantDated(1)
+
+	w.expect(400, "", "owner", "PUT", "shop/decrypt/k", decrypts[1])
+	w.expect(200, "", "owner", "PUT", "shop/keys/k/config", `{"min_decryption_version": 2}`)
+	w.expect(200, `"plaintext":"aGk="`, "owner", "PUT", "shop/decrypt/k", decrypts[1])
+
+	w.expect(204, "", "owner", "DELETE", "shop/keys/k", "")
+	w.wantDated(1, 2, 3, 4)
 }
 
 func TestADatabaseThatAsksForItsScheduledKeyRaisesTheAlert(t *testing.T) {

@@ -185,7 +185,8 @@ func (r catalog) configure(ctx context.Context) (any, error) {
 	return r.describe(ctx, k, inForce(k, nil))
 }
 
-// trim schedules the destruction of versions that neither encrypt nor decrypt. As in Vault, both minimum versions must be set first.
+// trim schedules the destruction of versions that neither encrypt nor decrypt, and are not kept. As in Vault, both
+// minimum versions must be set first.
 func (r catalog) trim(ctx context.Context) (any, error) {
 	k, err := r.existing(ctx)
 	if err != nil {
@@ -207,22 +208,45 @@ func (r catalog) trim(ctx context.Context) (any, error) {
 	if r.err != nil {
 		return nil, r.err
 	}
-	trimmed := func(v *vaultpb.KeyVersion) bool {
-		return v.GetVersion() < r.number("min_available_version") && !doomed(v)
-	}
+	least := r.number("min_available_version")
+	var trimmed []uint32
 	for _, v := range k.GetVersions() {
-		if !trimmed(v) {
+		if v.GetVersion() >= least || doomed(v) || kept(v) {
 			continue
 		}
 		if err := r.refuseInUse(ctx, v.GetVersion()); err != nil {
 			return nil, err
 		}
+		trimmed = append(trimmed, v.GetVersion())
 	}
-	k, err = r.change(ctx, k, vaultpb.KeyAction_KEY_ACTION_DESTROY, "trimmed", trimmed)
-	if err == nil {
-		r.warnOfDependants(ctx)
+	for _, version := range trimmed {
+		if k, err = r.trimVersion(ctx, version); err != nil {
+			return nil, err
+		}
 	}
-	return r.describe(ctx, k, inForce(k, err))
+	for _, line := range advice.Untrimmed(k, least) {
+		r.warn("%s", line)
+	}
+	r.warnOfDependants(ctx)
+	return r.describe(ctx, k, inForce(k, nil))
+}
+
+func kept(v *vaultpb.KeyVersion) bool { return v.GetFinish().GetKeptFor() != "" }
+
+// trimVersion schedules the destruction of a version unless it is kept. A trim is a range, so no person has named the version.
+func (r catalog) trimVersion(ctx context.Context, version uint32) (*vaultpb.Key, error) {
+	reply, refused := r.keys.ChangeKey(ctx, &vaultpb.ChangeKeyRequest{
+		RequestId: newID(), Name: r.key(), Version: version, Action: vaultpb.KeyAction_KEY_ACTION_DESTROY, Reason: "trimmed",
+		UnlessKept: true,
+	})
+	if kind.Of(refused) == kind.KeyState { // the reports that the leader has collected for the order may have made the version kept
+		nowKept := func(v *vaultpb.KeyVersion) bool { return v.GetVersion() == version && kept(v) }
+		if k, err := r.getKey(ctx); err == nil && slices.ContainsFunc(k.GetVersions(), nowKept) {
+			return k, nil
+		}
+	}
+	r.restricted = append(r.restricted, version)
+	return r.recorded(ctx, reply, refused)
 }
 
 // softDeletion is the reason for which soft-delete suspends a key. Restoring ends no other suspension.
