@@ -423,6 +423,10 @@ type ClassEffect struct {
 	Version Version
 	Control string
 	Why     string
+	// Keeps and Releases report that the class would make the version kept, or end that.
+	Keeps, Releases bool
+	// Fate is the version's fate in the class. Only an effect of auto_destroy has it.
+	Fate Fate
 }
 
 // breaks lists what of a key a class forbids for good. Versions without material are past it.
@@ -510,7 +514,9 @@ func (c Class) follows(s *State, k *Key, now Time) []ClassEffect {
 		alreadyPlanned := func(p dueEntry) bool { return p.kind == e.kind && p.version == e.version && !p.at.After(e.at) }
 		if e.kind == DueRetire && !kept(e.version) && !slices.ContainsFunc(planned, alreadyPlanned) {
 			why := "the class would schedule its destruction at " + stamp(max(at, e.at, now))
-			all = append(all, ClassEffect{Key: k.Name, Version: e.version, Control: e.kind.control(), Why: why})
+			v := k.VersionRecord(e.version)
+			fate := s.Schedule().fate(k, &c, v, s.Schedule().step(k, &c, e.kind, e.version, e.at), now)
+			all = append(all, ClassEffect{Key: k.Name, Version: e.version, Control: e.kind.control(), Why: why, Fate: fate})
 			continue
 		}
 		if !byClass || e.kind == DueProcessingEnd || at.IsZero() || at.After(now) {
@@ -522,7 +528,10 @@ func (c Class) follows(s *State, k *Key, now Time) []ClassEffect {
 		v := &k.Versions[i]
 		if kept(v.Version) && s.Schedule().Kept(k, v) == nil {
 			why := "it was read after this data lifetime would have ended, so it would be kept"
-			all = append(all, ClassEffect{Key: k.Name, Version: v.Version, Control: "data_lifetime", Why: why})
+			all = append(all, ClassEffect{Key: k.Name, Version: v.Version, Control: "data_lifetime", Why: why, Keeps: true})
+		} else if s.Schedule().Kept(k, v) != nil && v.keptIn(&c) == nil {
+			why := "it is kept for a late read, which this data lifetime covers, so it is released and can be destroyed"
+			all = append(all, ClassEffect{Key: k.Name, Version: v.Version, Control: "data_lifetime", Why: why, Releases: true})
 		} else if f := s.Schedule().finishIn(&c, k, v); f.Reached(now) && !s.Schedule().Finish(k, v).Reached(now) {
 			why := "its data lifetime ended at " + stamp(f.At) + ", so it counts as finished, and can be destroyed"
 			all = append(all, ClassEffect{Key: k.Name, Version: v.Version, Control: "data_lifetime", Why: why})

@@ -19,11 +19,13 @@ func (v KeyVersion) DeactivatedByDate() bool {
 type Loss struct {
 	Key     KeyName
 	Version Version
-	Kind    DueKind // DueDeactivate, DueProcessingEnd or DueDestroy
+	Kind    DueKind // DueDeactivate, DueProcessingEnd, DueRetire or DueDestroy
 	At      Time
 	Done    bool // it has happened
 	// Final marks a coming deactivation after which no version takes over, so that the whole key stops signing and encrypting.
 	Final bool
+	// ByClass marks the retirement and the destruction that auto_destroy has yet to order.
+	ByClass bool
 }
 
 // Within reports whether the loss is overdue, comes within d, or has happened within the last d.
@@ -44,7 +46,7 @@ func (s Schedule) Losses(k *Key, now Time) []Loss {
 	if class == nil {
 		class = new(Class)
 	}
-	all := slices.Concat(k.pastLosses(class), s.comingLosses(k, class), k.objectLosses(now))
+	all := slices.Concat(k.pastLosses(class), s.correctByFates(k, class, s.comingLosses(k, class), now), k.objectLosses(now))
 	return slices.DeleteFunc(all, func(l Loss) bool {
 		return l.Kind == DueProcessingEnd && !k.Processes() && !k.hasExporters()
 	})

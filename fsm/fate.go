@@ -44,7 +44,7 @@ import (
 //
 // A method of KeyVersion changes a copy that its caller stores. A method of Key stores the key and logs the event. Feature levels
 // below 6 have no kept versions, and their rules are in fatelevels.go. What a node sends is decided in fatereports.go and
-// signoffrange.go.
+// signoffrange.go, and the dates that users see in fatedates.go.
 
 // signOff finishes an old version. A range never reaches a kept version, because Schedule.Covers skips it. A sign-off by name
 // does, and it answers the evidence so far.

@@ -31,6 +31,7 @@ const (
 	faultUnmoved  = "a range covers a late write that no rewrap has followed"
 	faultUnstated = "a version is finished or destroyed without a statement"
 	faultOverrule = "a version is destroyed after a hold or a keep, without a person's step in between"
+	faultDate     = "a version stops or is destroyed on another date than its fate shows"
 	faultStays    = "an undisputed version is not finished, is held, or is never destroyed"
 )
 
@@ -366,8 +367,37 @@ func (w *world) harm(n fsm.Version) string {
 	return faultUnstated
 }
 
+// judgeFates runs a punctual scheduler on a copy of the world until nothing is due. Each version must stop and be destroyed on the
+// dates of its fate and never earlier, and a version without such dates must stay.
+func (w world) judgeFates() {
+	shown := w.state.Schedule().Fates(w.state.KeyRecord("k"), w.clock)
+	logged := len(w.log)
+	for range 20 {
+		due := w.state.Schedule().Due(w.clock.Add(fsm.MaxPeriod), 1, func(d fsm.Due) bool { return d.Subject != "k" })
+		if len(due) == 0 {
+			break
+		}
+		w.clock = max(w.clock, due[0].At)
+		w.apply(fsm.ExecuteDue{Due: due[0]})
+	}
+	onTime := func(at, date fsm.Time) bool { return at >= date && at.Sub(date) < time.Minute } // each entry takes a second
+	for _, e := range w.log[logged:] {
+		if f := shown[e.Version-1]; e.Action == fsm.ActionDestroy && e.From != e.To && !onTime(e.Time, f.StopsAt) {
+			w.fault(faultDate)
+		} else if e.Action == "key.destroying" && !onTime(e.Time, f.DestroyAt) {
+			w.fault(faultDate)
+		}
+	}
+	for i, f := range shown {
+		if !f.DestroyAt.IsZero() && w.version(fsm.Version(i+1)).State < fsm.StateDestroying {
+			w.fault(faultDate)
+		}
+	}
+}
+
 // settle lets time pass without any other step. Each version that is still finished must then be gone, if anything destroys it.
 func (w *world) settle() {
+	w.judgeFates()
 	for range settling {
 		if w = w.after(step{"time passes", (*world).pass}); w.broken {
 			return
@@ -598,13 +628,14 @@ func TestTheExhaustiveCheckFindsTheJobsThatOverruledAPerson(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	for class, want := range map[string]string{
-		"auto_destroy":  "the job signs off up to 1; time passes; search in vain for 1; the job signs off up to 1",
-		"no protection": "cancel 1; trim up to 1",
+	for class, steps := range map[string][]string{
+		"auto_destroy":  {"the job signs off up to 1", "time passes", "search in vain for 1", "the job signs off up to 1"},
+		"no protection": {"retire if idle 1", "cancel 1", "trim up to 1"},
 	} {
+		want := strings.Join(steps, "; ")
 		first := firstWorld(t, fsm.KeptLevel, searchedClasses()[class])
 		first.as07 = true
-		found := first.explore(4).overruled
+		found := first.explore(len(steps)).overruled
 		if !slices.ContainsFunc(found, func(path string) bool { return strings.Contains(path, want) }) {
 			t.Errorf("in the class %q, none of the %d sequences that overrule a person has %q", class, len(found), want)
 		}

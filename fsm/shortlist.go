@@ -130,15 +130,15 @@ func (s *State) ShortlistLosses(now Time, d time.Duration) Shortlist {
 	list := s.ShortlistEnded(now.Add(-d))
 	if list.ranges != nil {
 		list.ranges = append(list.ranges, s.marked(markObject, 1, now.Add(d)), s.marked(markWatched, 0, 0))
-		list.ranges = append(list.ranges, s.scheduled(now.Add(d), DueDeactivate, DueProcessingEnd, DueDestroy)...)
+		list.ranges = append(list.ranges, s.scheduled(now.Add(d), DueDeactivate, DueProcessingEnd, DueRetire, DueDestroy)...)
 	}
 	return list
 }
 
-// ShortlistDue has the keys with a destruction, or a date in their Calendar, that is still to happen and is not after a time.
+// ShortlistDue has the keys with a date in their Calendar or their Fates that is still to come, and is not after a time.
 func (s *State) ShortlistDue(until Time) Shortlist {
 	unscheduled := s.marked(markHeld, 0, 0)
-	return Shortlist{append(s.scheduled(until, DueRotate, DueRenew, DueDeactivate, DueProcessingEnd, DueDestroy), unscheduled)}
+	return Shortlist{append(s.scheduled(until, DueRotate, DueRenew, DueDeactivate, DueProcessingEnd, DueRetire, DueDestroy), unscheduled)}
 }
 
 // scheduled finds dates of some kinds up to a time. The schedule has only a version's next step, which is enough because no recipient

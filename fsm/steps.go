@@ -26,6 +26,7 @@ const (
 	WaitRelease     Wait = "release"     // the key is suspended, locked down or held
 	WaitSignOff     Wait = "sign-off"    // the version is kept for its data
 	WaitOfficer     Wait = "officer"     // its destruction has lost its date
+	WaitOrder       Wait = "order"       // no schedule destroys the version; only a Fate has this wait
 )
 
 // KeyStep is something that will happen to a version if nobody intervenes.

@@ -3,6 +3,8 @@ package vault_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/health/alert"
+	"github.com/conclave-vault/conclave/vault/health/calendar"
 	"github.com/conclave-vault/conclave/vault/health/misuse"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/uses"
@@ -200,6 +203,30 @@ func TestADeactivatedVersionAgreesLikeItDecapsulates(t *testing.T) {
 			if a.first().State != fsm.StateDeactivated || !errors.Is(err, step.refusal) || (err == nil && !bytes.Equal(again, secret)) {
 				a.t.Errorf("%+v: the version is %s: %v", step, a.first().State, err)
 			}
+		}
+	})
+}
+
+func TestTheCalendarHasTheDatesOfAVersionsFate(t *testing.T) {
+	class := fsm.Class{OriginatorPeriod: 100 * time.Hour, DataLifetime: time.Hour, ProtectInUse: time.Hour, AutoDestroy: time.Hour}
+	withAging(t, class, hsm.AES256GCM, func(a *aging) {
+		s := a.state()
+		fate := s.Schedule().Fates(s.KeyRecord("k"), s.Time())[0]
+		got := map[calendar.Kind]fsm.Time{}
+		for e := range (calendar.Calendar{State: s, Now: s.Time()}).Within(200 * time.Hour) {
+			if e.Name == "k" && e.Version == 1 {
+				got[e.Kind] = e.At
+			}
+		}
+		want := map[calendar.Kind]fsm.Time{calendar.EndOfUse: fate.StopsAt, calendar.Destruction: fate.DestroyAt}
+		if !maps.Equal(got, want) {
+			a.t.Errorf("the calendar has %v, want %v", got, want)
+		}
+		time.Sleep(time.Until(fate.StopsAt.Time()) - time.Second)
+		before := a.first().State
+		time.Sleep(5 * time.Second)
+		if v := a.first(); before != fsm.StateActive || v.DestroyAt.Sub(fate.DestroyAt).Abs() > 5*time.Second {
+			a.t.Errorf("it was %s before its date, and is destroyed at %s; its fate was %+v", before, v.DestroyAt, fate)
 		}
 	})
 }

@@ -48,7 +48,7 @@ var keyOrders = map[string]func(*fsm.State, *fsm.Key) sortValue{
 		}
 		return latest
 	},
-	"due": func(s *fsm.State, k *fsm.Key) sortValue { return sortValue{at: nextDate(s, k)} },
+	"due": func(s *fsm.State, k *fsm.Key) sortValue { return sortValue{at: nextDate(s, k, s.Time())} },
 	"destruction": func(_ *fsm.State, k *fsm.Key) sortValue {
 		first := unplanned
 		for i := range k.Versions {

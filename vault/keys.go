@@ -546,11 +546,11 @@ func (f KeyFilter) named() func(fsm.KeyName) bool {
 }
 
 func (f KeyFilter) due(s *fsm.State, now fsm.Time, k *fsm.Key) bool {
-	return f.DueWithin == 0 || nextDate(s, k) <= now.Add(f.DueWithin)
+	return f.DueWithin == 0 || nextDate(s, k, now) <= now.Add(f.DueWithin)
 }
 
 // nextDate returns the first of a key's coming dates, or unplanned.
-func nextDate(s *fsm.State, k *fsm.Key) fsm.Time {
+func nextDate(s *fsm.State, k *fsm.Key, now fsm.Time) fsm.Time {
 	at := func(t fsm.Time) time.Time {
 		if t.IsZero() {
 			return time.Time{}
@@ -558,9 +558,10 @@ func nextDate(s *fsm.State, k *fsm.Key) fsm.Time {
 		return t.Time()
 	}
 	calendar, versions := s.Schedule().Calendar(k), make([]keydates.Version, len(k.Versions))
+	fates := s.Schedule().Fates(k, now)
 	for i, v := range k.Versions {
 		versions[i] = keydates.Version{
-			Number: uint32(v.Version), State: v.State.String(), Destruction: at(v.DestroyAt),
+			Number: uint32(v.Version), State: v.State.String(), EndOfUse: at(fates[i].StopsAt), Destruction: at(fates[i].DestroyAt),
 			OriginatorEnd: at(calendar.Versions[i].Originator), RecipientEnd: at(calendar.Versions[i].Recipient),
 		}
 		if v.Dates != nil {

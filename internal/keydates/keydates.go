@@ -16,15 +16,17 @@ const (
 	Activation    Event = "activation"
 	OriginatorEnd Event = "end of originator period"
 	RecipientEnd  Event = "end of recipient period"
+	EndOfUse      Event = "end of use" // its class schedules its destruction
 	Destruction   Event = "destruction"
 )
 
 // Version holds the state and the planned dates of a key version. A zero time means no date.
 type Version struct {
-	Number                                               uint32
-	State                                                string
-	Activation, OriginatorEnd, RecipientEnd, Destruction time.Time
-	ProcessingEnded                                      bool
+	Number                                  uint32
+	State                                   string
+	Activation, OriginatorEnd, RecipientEnd time.Time
+	EndOfUse, Destruction                   time.Time // from its fate
+	ProcessingEnded                         bool
 }
 
 // Date is one coming or overdue event. Version is 0 for a rotation.
@@ -43,16 +45,29 @@ func Coming(rotation time.Time, versions []Version) (all []Date) {
 	}
 	add(rotation, Rotation, 0)
 	for _, v := range versions {
+		periodEnds := func(at time.Time, event Event) {
+			if v.EndOfUse.IsZero() || !at.After(v.EndOfUse) { // a later date will never come
+				add(at, event, v.Number)
+			}
+		}
 		switch v.State {
 		case "pre-active":
 			add(v.Activation, Activation, v.Number)
 			fallthrough
 		case "active", "suspended":
-			add(v.OriginatorEnd, OriginatorEnd, v.Number)
+			periodEnds(v.OriginatorEnd, OriginatorEnd)
 			fallthrough
 		case "deactivated":
 			if !v.ProcessingEnded {
-				add(v.RecipientEnd, RecipientEnd, v.Number)
+				periodEnds(v.RecipientEnd, RecipientEnd)
+			}
+			fallthrough
+		case "compromised":
+			if !v.ProcessingEnded && !v.EndOfUse.Equal(v.RecipientEnd) {
+				add(v.EndOfUse, EndOfUse, v.Number)
+			}
+			if !v.EndOfUse.IsZero() {
+				add(v.Destruction, Destruction, v.Number)
 			}
 		case "destroy-scheduled":
 			add(v.Destruction, Destruction, v.Number)

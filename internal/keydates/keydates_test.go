@@ -27,3 +27,12 @@ func TestOnlyWhatIsStillAheadIsListed(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEndOfUseReplacesLaterDates(t *testing.T) {
+	day := func(n int) time.Time { return time.Date(2030, 1, n, 0, 0, 0, 0, time.UTC) }
+	v := keydates.Version{Number: 1, State: "active", OriginatorEnd: day(9), RecipientEnd: day(10), EndOfUse: day(2), Destruction: day(3)}
+	want := []keydates.Date{{At: day(2), Event: keydates.EndOfUse, Version: 1}, {At: day(3), Event: keydates.Destruction, Version: 1}}
+	if got := keydates.Coming(time.Time{}, []keydates.Version{v}); !slices.Equal(got, want) {
+		t.Errorf("the dates are %v", got)
+	}
+}

@@ -38,7 +38,7 @@ func (d Dependants) Findings() (all []Finding) {
 	for _, v := range d.Items {
 		subject := quote.Line(fmt.Sprintf("version %d of %s", v.GetVersion(), v.GetKey()))
 		if f := v.GetFinish(); f.GetKeptFor() == "" && (f.GetAt() != nil || f.GetWithdrawnAt() != nil) {
-			stated = append(stated, subject+": "+FinishText(f))
+			stated = append(stated, subject+": "+FinishText(f)+datedFate(v))
 		}
 		all = append(all, needed(subject, v)...)
 		if details := DependantLines(v); len(details) > 0 {
@@ -58,6 +58,14 @@ func (d Dependants) Findings() (all []Finding) {
 		all = append(all, Finding{Text: Unseen})
 	}
 	return all
+}
+
+// datedFate returns a further clause for a version that has a date of destruction, or "".
+func datedFate(v *vaultpb.VersionDependants) string {
+	if v.GetFate().GetKind() != FateDated {
+		return ""
+	}
+	return "; it " + fateDates(v.GetFate())
 }
 
 // Gaps says what the answer does not cover, each thing once.

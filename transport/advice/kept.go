@@ -50,7 +50,8 @@ func UnmovedWrite(v *vaultpb.VersionDependants) string {
 // needed returns the evidence that a version is needed, which whoever destroys it or signs it off must see.
 func needed(subject string, v *vaultpb.VersionDependants) []Finding {
 	if kept := Kept(v.GetFinish()); kept != "" {
-		return []Finding{{Text: subject + ": " + kept + "; only a sign-off that names it can finish it", Warns: true}}
+		text := subject + ": " + quote.Line(kept+keeper(v.GetFate())) + "; only a sign-off that names it can finish it"
+		return []Finding{{Text: text, Warns: true}}
 	}
 	if write := UnmovedWrite(v); write != "" {
 		return []Finding{{Text: subject + ": " + write, Warns: true}}

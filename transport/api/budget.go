@@ -55,8 +55,10 @@ func (s keysServer) keyWithUses(k fsm.Key) *vaultpb.Key {
 		return &vaultpb.SkippedControl{Control: c.Control, Why: c.Why}
 	})
 	at := max(now.Time(), fsm.TimeOf(s.vault.Control.Now()))
-	for i := range k.Versions {
-		pb.Versions[i].Finish = finishToPB(uses.FinishOf(now, &k, &k.Versions[i], at))
+	for i, fate := range now.Schedule().Fates(&k, at) {
+		v := &k.Versions[i]
+		pb.Versions[i].Finish = finishToPB(uses.FinishOf(now, &k, v, at))
+		pb.Versions[i].Fate = fateToPB(fate, k.Name, v.Version, v.Version < k.Primary)
 	}
 	pb.Steps = stepsToPB(now.Schedule().Steps(&k, at))
 	pb.RollsOver = k.RollsOver(now.Classes().Record(k.Class))

@@ -86,11 +86,12 @@ func conversions() map[string]conversion {
 		"version": {version, func() proto.Message {
 			pb := usedVersion()
 			proto.Merge(pb, &vaultpb.KeyVersion{Finish: finishToPB(uses.VersionFinish{SignOff: version.SignOff})})
+			proto.Merge(pb, &vaultpb.KeyVersion{Fate: &vaultpb.VersionFate{Kind: "undated"}}) // the handlers set it, from the schedule
 			return pb
 		}, map[string][]string{
 			"last_used_at": {"Version"}, "encryptions": {"Version"}, "encryption_bound": {"Version"},
 			"master_generation": {"Generation"}, "origin": {"Imported"}, "activate_at": {"Dates"}, "deactivate_at": {"Dates"}, "processing_ended_at": {"Dates"},
-			"destruction_held_for": {"Held"}, "finish": {"SignOff"},
+			"destruction_held_for": {"Held"}, "finish": {"SignOff"}, "fate": {},
 			"exported_at": {"Dates"}, "suspended_for": {"State", "Suspension"}, "suspended_index": {"State", "Suspension"},
 		},
 			map[string]string{
@@ -123,18 +124,20 @@ func conversions() map[string]conversion {
 			"revoked": {"RevokedAt"}, "revoked_index": {"RevokedAt"}, "key_sha256": {"Key"}, "issued_by": {"By"}, "issued_with": {"With"},
 		},
 			map[string]string{"IssuedAt": "the log has it", "Token": "tokens have a list of their own", "Addresses": "the alert names them"}},
-		"checkpoint":  {checkpoint, func() proto.Message { return checkpointToPB(*checkpoint) }, nil, nil},
-		"proven":      {proven, func() proto.Message { return provenToPB(*proven) }, nil, nil},
-		"record":      {stored, func() proto.Message { return recordToPB(*stored) }, nil, nil},
-		"head":        {head, func() proto.Message { return headToPB(*head) }, nil, nil},
-		"roster":      {roster, func() proto.Message { return rosters.Message(*roster) }, map[string][]string{"restart_within": {"Restart"}}, nil},
-		"step":        {step, func() proto.Message { return stepToPB(*step) }, nil, nil},
-		"deal":        {deal, func() proto.Message { return dealToPB(deal) }, nil, map[string]string{"Former": "only nodes need it", "Rewrapper": "only nodes need it"}},
-		"verdict":     {verdict, func() proto.Message { return verdictToPB(*verdict) }, nil, map[string]string{"Index": internal, "Refusals": inMinutes, "Refusal": inMinutes}},
-		"answer":      {answer, func() proto.Message { return nodeVerdictToPB(*answer) }, nil, nil},
-		"budget":      {budget, func() proto.Message { return budgetToPB(*budget) }, nil, nil},
-		"approval":    {approval, func() proto.Message { return approvalToPB(*approval) }, nil, nil},
-		"effect":      {effect, func() proto.Message { return effectToPB(*effect) }, nil, nil},
+		"checkpoint": {checkpoint, func() proto.Message { return checkpointToPB(*checkpoint) }, nil, nil},
+		"proven":     {proven, func() proto.Message { return provenToPB(*proven) }, nil, nil},
+		"record":     {stored, func() proto.Message { return recordToPB(*stored) }, nil, nil},
+		"head":       {head, func() proto.Message { return headToPB(*head) }, nil, nil},
+		"roster":     {roster, func() proto.Message { return rosters.Message(*roster) }, map[string][]string{"restart_within": {"Restart"}}, nil},
+		"step":       {step, func() proto.Message { return stepToPB(*step) }, nil, nil},
+		"deal":       {deal, func() proto.Message { return dealToPB(deal) }, nil, map[string]string{"Former": "only nodes need it", "Rewrapper": "only nodes need it"}},
+		"verdict":    {verdict, func() proto.Message { return verdictToPB(*verdict) }, nil, map[string]string{"Index": internal, "Refusals": inMinutes, "Refusal": inMinutes}},
+		"answer":     {answer, func() proto.Message { return nodeVerdictToPB(*answer) }, nil, nil},
+		"budget":     {budget, func() proto.Message { return budgetToPB(*budget) }, nil, nil},
+		"approval":   {approval, func() proto.Message { return approvalToPB(*approval) }, nil, nil},
+		"effect": {effect, func() proto.Message { return effectToPB(*effect) }, nil, map[string]string{
+			"Keeps": "why says so", "Releases": "why says so", "Fate": "the warnings of a request have it",
+		}},
 		"link":        {link, func() proto.Message { return linkToPB(*link) }, nil, nil},
 		"destruction": {destruction, func() proto.Message { return destructionToPB(destruction) }, nil, nil},
 		"receipt":     {receipt, func() proto.Message { return receiptToPB(*receipt) }, nil, nil},

@@ -35,10 +35,14 @@ func dependantsToPB(d uses.VersionDependants) *vaultpb.VersionDependants {
 		Copies: each(d.Copies, copyToPB), Ends: each(d.Ends, versionEndToPB), NeedsOverride: d.Protected,
 		Obstacles: each(d.Obstacles, func(o dependence.Obstacle) string { return string(o) }),
 		Finish:    finishToPB(d.VersionFinish), LateWriteAt: stamp(d.LateWrite), UnmovedWriteAt: stamp(d.UnmovedWrite),
+		Fate: fateToPB(d.Fate, d.Key, d.Version, d.Replaced),
 		Remainder: &vaultpb.VersionRemainder{
 			Writes: d.Remainder.Writes, Rewraps: d.Remainder.Rewraps, Signers: d.Remainder.Signers,
 			Principals: each(d.Remainder.Callers, func(who fsm.Actor) string { return string(who) }),
 		},
+	}
+	if d.Fate.Kept != nil && !d.Hidden {
+		pb.Fate.KeptBy = string(d.Fate.Kept.Caller)
 	}
 	for _, c := range d.Earlier {
 		earlier := versionCallerToPB(c.Caller)
@@ -71,7 +75,8 @@ func versionCallerToPB(c uses.Caller) *vaultpb.VersionCaller {
 }
 
 var lossEvents = map[fsm.DueKind]keydates.Event{
-	fsm.DueDeactivate: keydates.OriginatorEnd, fsm.DueProcessingEnd: keydates.RecipientEnd, fsm.DueDestroy: keydates.Destruction,
+	fsm.DueDeactivate: keydates.OriginatorEnd, fsm.DueProcessingEnd: keydates.RecipientEnd, fsm.DueRetire: keydates.EndOfUse,
+	fsm.DueDestroy: keydates.Destruction,
 }
 
 func versionEndToPB(l fsm.Loss) *vaultpb.VersionEnd {

@@ -64,6 +64,7 @@ func (s keysServer) GetKey(ctx context.Context, r *vaultpb.GetKeyRequest) (*vaul
 			return nil, err
 		}
 		reply.Key.Decoy = s.vault.Misuse.ShowsDecoy(c, k.Name)
+		addKeepers(reply.GetKey(), s.vault.Control.State(), c, &k)
 		for _, v := range k.Versions {
 			if v.StolenTwin(s.vault.Control.State()) {
 				reply.StolenTwins = append(reply.StolenTwins, uint32(v.Version))

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/uses"
@@ -69,4 +70,29 @@ func finishToPB(s uses.VersionFinish) *vaultpb.VersionFinish {
 		pb.WithdrawnFor = string(s.SignOff.WithdrawnFor)
 	}
 	return pb
+}
+
+// fateToPB returns nil for a version whose destruction has begun. It leaves out who kept the version.
+func fateToPB(f fsm.Fate, key fsm.KeyName, version fsm.Version, replaced bool) *vaultpb.VersionFate {
+	switch {
+	case !f.DestroyAt.IsZero():
+		return &vaultpb.VersionFate{Kind: advice.FateDated, StopsAt: stamp(f.StopsAt), DestroyAt: stamp(f.DestroyAt)}
+	case f.Kept != nil:
+		return &vaultpb.VersionFate{Kind: advice.FateKept, Command: advice.ReleaseCommand(string(key), uint32(version), replaced)}
+	case f.WaitsFor == "":
+		return nil
+	}
+	return &vaultpb.VersionFate{
+		Kind: advice.FateUndated, WaitsFor: string(f.WaitsFor), ThenWaitsFor: string(f.Sequel.WaitsFor),
+		StopsAfter: period(f.Sequel.StopsAfter), DestroyedAfter: period(f.Sequel.DestroyedAfter),
+	}
+}
+
+// addKeepers names the callers whose calls have kept versions, if the reader may see the key's callers.
+func addKeepers(pb *vaultpb.Key, s *fsm.State, reader policy.Principal, k *fsm.Key) {
+	for i, v := range pb.GetVersions() {
+		if v.GetFinish().GetKeptFor() != "" && v.GetFate() != nil && uses.SeesCallers(s, reader, k) {
+			v.Fate.KeptBy = string(k.Versions[i].Kept.Caller)
+		}
+	}
 }

@@ -206,6 +206,7 @@ func TestARangeSkipsAKeptVersionWhichASignOffByNameFinishes(t *testing.T) {
 	job.get("sign-off?name=k&version=1").says("No version is left to sign off", "!Confirm")
 	job.get("sign-off?name=k&version=2").says("Version 1 is skipped", "Version 2 would be destroyed on")
 	job.submit("confirm", "yes").says("Signed off version 2 of k.", "Skipped version 1", "Version 2 will be destroyed on")
+	job.get("key?name=k").says("End of use", "Destruction in", "No date: after its replacement, it waits for a sign-off")
 
 	v := loggedIn(t, c, c.AdminCertificate).get("key?name=k").follow("Sign off only version 1…")
 	v.says("overrules any evidence", "kept since").submit("confirm", "yes").says("Signed off version 1 of k.", "!kept since")

@@ -77,7 +77,7 @@ type plan struct {
 
 var planWords = map[keydates.Event]string{
 	keydates.Rotation: "Rotation", keydates.Activation: "Activation", keydates.OriginatorEnd: "Deactivation",
-	keydates.RecipientEnd: "End of processing", keydates.Destruction: "Destruction",
+	keydates.RecipientEnd: "End of processing", keydates.EndOfUse: "End of use", keydates.Destruction: "Destruction",
 }
 
 // String says what happens, and when.
@@ -115,6 +115,14 @@ type versionRow struct {
 
 // Dependants has a line for each thing that needs the version.
 func (r versionRow) Dependants() []string { return advice.DependantLines(r.Use) }
+
+// Undated says why the version has no date of destruction, where the page does not say so already.
+func (r versionRow) Undated() string {
+	if r.GetFate().GetKind() != advice.FateUndated || advice.AwaitsOfficer(r.GetState(), r.GetDestroyAt() != nil) {
+		return ""
+	}
+	return advice.FateText(r.KeyVersion)
+}
 
 // callers names the latest callers of a version, each once.
 func callers(d *vaultpb.VersionDependants) string {

@@ -27,6 +27,8 @@ type VersionDependants struct {
 	lastAsked     time.Time // by a caller who had the right and was refused
 
 	VersionFinish
+	Fate         fsm.Fate // its Kept names the caller, so it is for a reader only if Hidden is false
+	Replaced     bool
 	LateWrite    fsm.Time // see fsm.KeyVersion.WrittenAt
 	UnmovedWrite fsm.Time // see fsm.Schedule.UnmovedWrite
 

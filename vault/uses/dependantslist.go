@@ -94,7 +94,7 @@ func (q DependantsQuery) versions(s *fsm.State, k *fsm.Key, from fsm.Version, no
 	return all
 }
 
-// List answers for the keys that the caller may read. It names callers only as seesCallers allows.
+// List answers for the keys that the caller may read. It names callers only as SeesCallers allows.
 // It never looks at a decoy's mark, so neither the answer nor what is done with it tells a decoy from another key.
 func (ds *Dependants) List(ctx context.Context, c policy.Principal, q DependantsQuery) (DependantsPage, error) {
 	if err := q.validate(); err != nil {
@@ -124,9 +124,10 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 	for i := range keys.Keys {
 		k := &keys.Keys[i]
 		may := func(a fsm.Action) bool { return policy.Authorize(s, c, a, fsm.Resource{Name: k.Name, Key: k}) == nil }
-		names := seesCallers(s, c, k)
+		names := SeesCallers(s, c, k)
 		certificates := unexpiredOf(s, k.Name, fsm.TimeOf(now))
 		remainders := remaindersOf(k, record)
+		fates := s.Schedule().Fates(k, max(s.Time(), fsm.TimeOf(now)))
 		for _, v := range chosen[i] {
 			if lines >= maxDependantLines {
 				page.Next = fmt.Sprintf("%s%d:%s", withinKey, v.Version, k.Name)
@@ -137,6 +138,7 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 			d.Remainder = remainders[v.Version]
 			d.addLostWrites(s, k)
 			d.VersionFinish = FinishOf(s, k, v.KeyVersion, fsm.TimeOf(now))
+			d.Fate, d.Replaced = fates[v.Version-1], v.Version < k.Primary
 			d.Protected = s.NeedsOverride(k, v.Version, fsm.TimeOf(now)) != nil
 			d.Obstacles = d.obstacles(s, k, idleSince)
 			if names {

@@ -56,7 +56,7 @@ func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.Re
 	}
 	out.addVersions(s, cmd, ds.plane.Clock.Stamp(ctx))
 	out.addCallers(s, c.ID, ds.callers(ctx, []fsm.KeyID{out.Key.ID}))
-	if !seesCallers(s, c, &out.Key) {
+	if !SeesCallers(s, c, &out.Key) {
 		out.Others = nil
 	}
 	if dry { // the key as it is, and not as it would be
@@ -137,8 +137,8 @@ func (out *SignedOff) addCallers(s *fsm.State, signer fsm.Actor, record UseRecor
 	}
 }
 
-// seesCallers reports whether a reader may learn who has used a key. A holder of sign-off must know for whom they speak.
-func seesCallers(s *fsm.State, reader policy.Principal, k *fsm.Key) bool {
+// SeesCallers reports whether a reader may learn who has used a key. A holder of sign-off must know for whom they speak.
+func SeesCallers(s *fsm.State, reader policy.Principal, k *fsm.Key) bool {
 	return policy.Authorize(s, reader, fsm.ReadUses, fsm.Resource{}) == nil ||
 		policy.Authorize(s, reader, fsm.ReadGrants, fsm.Resource{Name: k.Name, Key: k}) == nil ||
 		usesReader{s, reader}.sees(fsm.Resource{Key: k}) ||

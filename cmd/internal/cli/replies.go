@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -61,7 +62,11 @@ func KeyState(o Object) any {
 	}{{"compromised", []string{"compromised"}}, {"to destroy", []string{"destroy-scheduled", "destroying"}}} {
 		var those []any
 		for _, v := range objects(versions) {
-			if is, _ := v.Get("state").(string); slices.Contains(concern.states, is) && !awaitsOfficer(v) {
+			is, _ := v.Get("state").(string)
+			if fateOf(v).Get("kind") == advice.FateDated && slices.Contains(concern.states, "destroy-scheduled") {
+				is = "destroy-scheduled" // its class will schedule that
+			}
+			if slices.Contains(concern.states, is) && !awaitsOfficer(v) {
 				those = append(those, v.Get("version"))
 			}
 		}
@@ -69,11 +74,16 @@ func KeyState(o Object) any {
 			all = append(all, Look{}.Cell(those)+" "+concern.words)
 		}
 	}
-	var held []any // any: as Cell takes lists
+	var held, kept []any // any: as Cell takes lists
 	for _, v := range objects(versions) {
 		if awaitsOfficer(v) {
 			held = append(held, v.Get("version"))
+		} else if fateOf(v).Get("kind") == advice.FateKept {
+			kept = append(kept, v.Get("version"))
 		}
+	}
+	if kept != nil {
+		all = append(all, Look{}.Cell(kept)+" kept")
 	}
 	if held != nil {
 		all = append(all, "destruction of "+Look{}.Cell(held)+" held")
@@ -82,6 +92,9 @@ func KeyState(o Object) any {
 }
 
 func awaitsOfficer(version Object) bool {
+	if fate := fateOf(version); fate.Get("kind") == advice.FateDated || fate.Get("waits_for") == string(fsm.WaitOfficer) {
+		return fate.Get("kind") != advice.FateDated
+	}
 	return advice.AwaitsOfficer(TextOf(version.Get("state")), version.Get("destroy_at") != nil)
 }
 
@@ -163,6 +176,9 @@ func NextDate(o Object) any {
 	if awaitsOfficer(o) {
 		return "waits for an officer"
 	}
+	if next := nextOfFate(o); next != nil {
+		return next
+	}
 	for _, date := range [][2]string{{"destroyed", "destroy_at"}, {"active", "activate_at"}, {"deactivated", "originator_period_ends_at"}} {
 		if date[1] == "activate_at" && o.Get("state") != "pre-active" { // a compromised version keeps its date
 			continue
@@ -175,6 +191,27 @@ func NextDate(o Object) any {
 		return Phrase{"recipient period ends", v}
 	}
 	return nil
+}
+
+func fateOf(version Object) Object {
+	fate, _ := version.Get("fate").(Object)
+	return fate
+}
+
+// nextOfFate has both dates of a version that will be destroyed, after a deactivation that comes first. It is nil for other fates.
+func nextOfFate(version Object) Phrase {
+	stops, dated := fateOf(version).Get("stops_at").(time.Time)
+	if !dated {
+		return nil
+	}
+	var next Phrase
+	if ends, planned := version.Get("originator_period_ends_at").(time.Time); planned && ends.Before(stops) {
+		next = Phrase{"deactivated", ends, "then"}
+	}
+	if version.Get("state") != "destroy-scheduled" && version.Get("processing_ended_at") == nil {
+		next = append(next, "stops", stops, "and is")
+	}
+	return append(next, "destroyed", fateOf(version).Get("destroy_at"))
 }
 
 // stateOf is a version's state, and which nodes never confirmed that they erased it.

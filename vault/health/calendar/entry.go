@@ -41,6 +41,7 @@ const (
 	CARenewal       Kind = "ca-renewal" // one that needs a person
 	Deactivation    Kind = "deactivation"
 	RecipientEnd    Kind = "recipient-period"
+	EndOfUse        Kind = "end-of-use"
 	Destruction     Kind = "destruction"
 	VersionLimit    Kind = "version-limit"
 	Capacity        Kind = "capacity"
@@ -110,7 +111,7 @@ type Entry struct {
 // Key returns the key that the entry is about, or "".
 func (e Entry) Key() fsm.KeyName {
 	switch e.Kind {
-	case CA, Root, CARenewal, Deactivation, RecipientEnd, Destruction, VersionLimit,
+	case CA, Root, CARenewal, Deactivation, RecipientEnd, EndOfUse, Destruction, VersionLimit,
 		AWSRotation, AWSKeyEnd, AddressChange, AddressEnd, Condition:
 		return fsm.KeyName(e.Name)
 	default:

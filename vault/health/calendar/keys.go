@@ -20,7 +20,9 @@ const (
 	writersWithin = 35 * day
 )
 
-var lossKinds = map[fsm.DueKind]Kind{fsm.DueDeactivate: Deactivation, fsm.DueProcessingEnd: RecipientEnd, fsm.DueDestroy: Destruction}
+var lossKinds = map[fsm.DueKind]Kind{
+	fsm.DueDeactivate: Deactivation, fsm.DueProcessingEnd: RecipientEnd, fsm.DueRetire: EndOfUse, fsm.DueDestroy: Destruction,
+}
 
 // keys never reads a decoy's mark. For alerts it visits only the keys that the state's indexes list.
 func (c Calendar) keys(within time.Duration, add func(Entry)) {
@@ -62,6 +64,10 @@ func (c Calendar) loss(k *fsm.Key, l fsm.Loss) Entry {
 	schedule := c.State.Schedule()
 	endsKey := l.Kind == fsm.DueDeactivate && (l.Final || l.Lapsed(k))
 	switch {
+	case l.ByClass: // the alert follows when the class has scheduled the destruction, so that an officer can cancel it
+		e.Renews = true
+		e.Detail = "by auto_destroy of class " + k.Class
+		return e
 	case endsKey:
 		e.LastUse = c.lastUse(k)
 		e.remedy = c.keyRemedy(k, l)

@@ -71,7 +71,7 @@ func (c Calendar) pinEntry(kind Kind, k *fsm.Key, version fsm.Version, at fsm.Ti
 func (c Calendar) addressEnds(k *fsm.Key, add func(Entry)) {
 	announced := map[fsm.Version]bool{}
 	for _, l := range c.State.Schedule().Losses(k, c.Now) {
-		retired := l.Kind == fsm.DueDestroy && k.VersionRecord(l.Version).DestroyIfFinished
+		retired := l.Kind == fsm.DueRetire || (l.Kind == fsm.DueDestroy && k.VersionRecord(l.Version).DestroyIfFinished)
 		ends := !l.Done && (l.Kind == fsm.DueDeactivate || retired)
 		if ends && !announced[l.Version] && (l.Final || !acceptsRotation(k)) {
 			announced[l.Version] = true

@@ -20,8 +20,62 @@ const (
 var classResults = []struct{ control, says string }{
 	{"recipient_period", "the recipient period ends at once, and with it decryption"},
 	{"auto_destroy", "the class will destroy these without further approval"},
+	{releasesKept, "these are kept for a late read, and the longer data lifetime releases them, so that they can be destroyed"},
 	{"data_lifetime", "the data lifetime ends at once, so that these count as finished and can be destroyed"},
 	{"originator_period", "signing and encrypting end at once and permanently"},
+}
+
+// releasesKept stands for a control in classResults.
+const releasesKept = "releases"
+
+// resultOf returns the control under which classResults has an effect, or "" if the effect needs no warning.
+func resultOf(e fsm.ClassEffect) string {
+	switch {
+	case e.Releases:
+		return releasesKept
+	case e.Keeps:
+		return ""
+	}
+	return e.Control
+}
+
+// fateDates says when a version with a dated fate stops working and is destroyed, if its request is executed now.
+func fateDates(f fsm.Fate, now fsm.Time) string {
+	stops := "stops working on " + f.StopsAt.Time().UTC().Format(time.DateOnly)
+	if f.StopsAt.Before(now) {
+		stops = "has stopped working"
+	} else if f.StopsAt == now {
+		stops = "stops working at once"
+	}
+	return stops + ", and is destroyed on " + f.DestroyAt.Time().UTC().Format(time.DateOnly)
+}
+
+func bracketedDates(f fsm.Fate, now fsm.Time) string {
+	if f.DestroyAt.IsZero() {
+		return ""
+	}
+	return " (" + fateDates(f, now) + ")"
+}
+
+// signOffWarnings gives the dates that a sign-off leads to. A version whose data lifetime ended long ago stops at once.
+func signOffWarnings(s *fsm.State, k *fsm.Key, c fsm.SignOff, now fsm.Time) (warnings []string) {
+	unnamed := 0
+	for i, f := range s.Schedule().FatesAfter(k, c, now) {
+		switch {
+		case f.WaitsFor == fsm.WaitRelease || f.WaitsFor == fsm.WaitExpiry:
+			unnamed++
+		case f.DestroyAt.IsZero():
+		case len(warnings) < maxNamedVersions:
+			warnings = append(warnings, fmt.Sprintf("if this is executed now, version %d %s, without further approval", i+1, fateDates(f, now)))
+		default:
+			unnamed++
+		}
+	}
+	if unnamed > 0 {
+		warnings = append(warnings, fmt.Sprintf("class %s will destroy versions that are not named here (%d), without further approval",
+			k.Class, unnamed))
+	}
+	return warnings
 }
 
 // classWarnings says what a change of a class, or a key's move to another one, would do at once. The node works that out
@@ -48,9 +102,9 @@ func classWarnings(s *fsm.State, reader policy.Principal, command fsm.Command, n
 		unnamed := 0
 		for _, e := range check.Follows {
 			switch {
-			case e.Control != result.control:
+			case resultOf(e) != result.control:
 			case len(versions) < maxNamedVersions && mayName(e.Key):
-				versions = append(versions, fmt.Sprintf("version %d of %s", e.Version, e.Key))
+				versions = append(versions, fmt.Sprintf("version %d of %s%s", e.Version, e.Key, bracketedDates(e.Fate, now)))
 			default:
 				unnamed++
 			}
@@ -71,16 +125,14 @@ func classWarnings(s *fsm.State, reader policy.Principal, command fsm.Command, n
 }
 
 // standingWarnings says what the cluster will later do by itself because of a command, without asking for approval.
-func standingWarnings(s *fsm.State, command fsm.Command) []string {
+func standingWarnings(s *fsm.State, command fsm.Command, now fsm.Time) []string {
 	k := s.KeyRecord(fsm.KeyOf(command))
 	if k == nil || k.Destroyed() {
 		return nil
 	}
-	switch command.(type) {
+	switch c := command.(type) {
 	case fsm.SignOff:
-		if after := s.Classes().Record(k.Class).AutoDestroy; after != 0 && k.Kind().AutoDestroy {
-			return []string{"class " + k.Class + " will destroy these versions after " + days(after) + ", without further approval"}
-		}
+		return signOffWarnings(s, k, c, now)
 	case fsm.SetRenewal:
 		chain, _ := s.Issuers().Coming(k.Name)
 		if parent := s.Issuers().ParentOf(chain); parent != "" {

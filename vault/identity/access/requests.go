@@ -132,9 +132,10 @@ func (k *Keeper) Request(ctx context.Context, c policy.Principal, id string) (Re
 	found := k.request(s, r)
 	found.Difference = s.Wallets().Difference(r)
 	if found.State == Waiting || found.State == Approved {
-		now, _ := k.plane.Clock.Known()
-		found.Warnings = classWarnings(s, c, found.Command, max(s.Time(), fsm.TimeOf(now)))
-		found.Warnings = append(found.Warnings, standingWarnings(s, found.Command)...)
+		known, _ := k.plane.Clock.Known()
+		now := max(s.Time(), fsm.TimeOf(known))
+		found.Warnings = classWarnings(s, c, found.Command, now)
+		found.Warnings = append(found.Warnings, standingWarnings(s, found.Command, now)...)
 		err = found.addCurrent(s)
 	}
 	return found, s.Applied(), err

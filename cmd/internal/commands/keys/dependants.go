@@ -2,6 +2,7 @@ package keys
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -41,6 +42,9 @@ func keyDependants(e *cli.Env) *cobra.Command {
 			answer := advice.ListDependants(cmd.Context(), c, selecting(asked, filter))
 			if answer.Err != nil {
 				return answer.Err
+			}
+			for key, versions := range byKey(answer.Items) {
+				advice.NameKeepers(cmd.Context(), c, key, versions)
 			}
 			if err := showDependants(e, asked, answer); err != nil {
 				return err
@@ -85,7 +89,16 @@ func showDependants(e *cli.Env, q *vaultpb.ListDependantsRequest, answer advice.
 		}
 		return e.WriteText(cli.PrintableLines(b.String() + "\n" + strings.Join(answer.Lines(), "\n")))
 	case !q.GetOld() && q.GetIdleFor() == nil:
-		return e.WriteText(strings.Join(answer.Lines(), "\n") + "\n")
+		if err := e.WriteText(strings.Join(answer.Lines(), "\n") + "\n"); err != nil {
+			return err
+		}
+		var fates []string
+		for key, versions := range byKey(answer.Items) {
+			for _, line := range advice.Fates(versions) {
+				fates = append(fates, key+" "+line)
+			}
+		}
+		return showFates(e, fates)
 	}
 	var since time.Time
 	if q.GetIdleFor() != nil {
@@ -104,10 +117,15 @@ func showDependants(e *cli.Env, q *vaultpb.ListDependantsRequest, answer advice.
 			if write := advice.UnmovedWrite(v); write != "" {
 				detail = write + "; " + detail
 			}
-			detail = advice.FinishText(v.GetFinish()) + "; " + detail
+			if v.GetFate().GetKind() != advice.FateKept { // its fate says the same
+				detail = advice.FinishText(v.GetFinish()) + "; " + detail
+			}
 			if !v.GetFinish().GetFinished() {
 				unfinished = append(unfinished, v)
 			}
+		}
+		if fate := advice.FateText(v); fate != "" {
+			detail += "; " + fate
 		}
 		rows[i] = cli.Message(v.ProtoReflect()).With("idle", len(v.GetObstacles()) == 0).With("detail", detail)
 	}
@@ -119,6 +137,30 @@ func showDependants(e *cli.Env, q *vaultpb.ListDependantsRequest, answer advice.
 		Brief: cli.ColumnsOf("key", "version", "state", "idle", "detail"),
 		Wide:  cli.ColumnsOf("key", "version", "state", "idle", "last_used_at", "recorded_since", "detail"),
 	})
+}
+
+// byKey yields the versions of each key. An answer has a key's versions next to each other.
+func byKey(items []*vaultpb.VersionDependants) iter.Seq2[string, []*vaultpb.VersionDependants] {
+	return func(yield func(string, []*vaultpb.VersionDependants) bool) {
+		first := 0
+		for i, v := range items {
+			if i+1 < len(items) && items[i+1].GetKey() == v.GetKey() {
+				continue
+			}
+			if !yield(v.GetKey(), items[first:i+1]) {
+				return
+			}
+			first = i + 1
+		}
+	}
+}
+
+// showFates prints nothing for a node before release 1.0, which reports no fates.
+func showFates(e *cli.Env, fates []string) error {
+	if len(fates) == 0 {
+		return nil
+	}
+	return e.WriteText(cli.PrintableLines("\nIF NOBODY ACTS\n" + strings.Join(fates, "\n") + "\n"))
 }
 
 func sayAll(e *cli.Env, lines []string) {

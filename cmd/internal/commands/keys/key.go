@@ -99,7 +99,11 @@ func keyGet(e *cli.Env) *cobra.Command {
 			e.Say("%s", held)
 		}
 		sayAll(e, advice.UndecidedVersions(reply.GetKey()))
-		return e.Show(reply, err)
+		advice.NameKeepers(cmd.Context(), c, reply.GetKey().GetName(), reply.GetKey().GetVersions())
+		if err := e.Show(reply, err); err != nil || e.Structured() {
+			return err
+		}
+		return showFates(e, advice.Fates(reply.GetKey().GetVersions()))
 	})
 	c.Long = c.Short + ". For a wallet's limits and pending transfers, use conclave wallet show. " +
 		"For a CA's certificates and templates, use conclave ca show.\n\n" +

@@ -1,0 +1,144 @@
+package advice
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/quote"
+	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+)
+
+// The values of VersionFate.kind.
+const (
+	FateDated   = "dated"
+	FateKept    = "kept"
+	FateUndated = "undated"
+)
+
+// Fated is a version of a key, or the dependants of a version.
+type Fated interface {
+	GetVersion() uint32
+	GetFate() *vaultpb.VersionFate
+	GetFinish() *vaultpb.VersionFinish
+}
+
+var undatedTexts = map[fsm.Wait]string{
+	fsm.WaitOrder:   "it stays until someone destroys it",
+	fsm.WaitSignOff: "it waits for a sign-off, and its class then destroys it",
+	fsm.WaitExpiry:  "it waits for its last certificate or token to expire, and its class then destroys it",
+	fsm.WaitRelease: "it waits for the key's suspension, lockdown or hold to end",
+	fsm.WaitOfficer: "its destruction waits for an officer, who cancels it or orders it again",
+}
+
+// FateText says what becomes of a version if nobody acts. It returns "" for a destroyed version, and for a node before release 1.0.
+func FateText(v Fated) string {
+	f := v.GetFate()
+	kept := Kept(v.GetFinish()) + keeper(f)
+	switch {
+	case f == nil:
+		return ""
+	case f.GetKind() == FateKept:
+		return quote.Line(kept + "; if no data needs it, run: " + f.GetCommand())
+	case f.GetKind() == FateDated && kept != "":
+		return quote.Line(fateDates(f) + ", as a person ordered, although it is " + kept)
+	case f.GetKind() == FateDated:
+		return fateDates(f)
+	case fsm.Wait(f.GetWaitsFor()) == fsm.WaitRotation:
+		return "no date: " + sequel(f)
+	}
+	return quote.Line("no date: " + waitText(f.GetWaitsFor()))
+}
+
+func waitText(wait string) string { return cmp.Or(undatedTexts[fsm.Wait(wait)], "it waits for "+wait) }
+
+func fateDates(f *vaultpb.VersionFate) string {
+	stops := "stops"
+	if f.GetStopsAt().AsTime().Before(time.Now()) {
+		stops = "stopped"
+	}
+	return stops + " working on " + plain.Date(f.GetStopsAt().AsTime()) + ", and is destroyed on " + plain.Date(f.GetDestroyAt().AsTime())
+}
+
+// sequel says what follows a version's replacement.
+func sequel(f *vaultpb.VersionFate) string {
+	if fsm.Wait(f.GetThenWaitsFor()) != fsm.WaitDate {
+		return quote.Line("after its replacement, " + waitText(f.GetThenWaitsFor()))
+	}
+	return fmt.Sprintf("it stops working %s after its replacement, and is destroyed %s after its replacement, at the earliest",
+		plain.Duration(f.GetStopsAfter().AsDuration()), plain.Duration(f.GetDestroyedAfter().AsDuration()))
+}
+
+// keeper says who kept a version and why, as far as the fate has that.
+func keeper(f *vaultpb.VersionFate) string {
+	who := string(fsm.WhoOf(fsm.Actor(f.GetKeptBy())))
+	switch {
+	case f.GetKeptBy() == "":
+		return ""
+	case f.GetKeptReason() == "":
+		return " (" + who + ")"
+	}
+	return fmt.Sprintf(" (%s: %q)", who, f.GetKeptReason())
+}
+
+// Fates has a line for each fate among the versions of a key.
+func Fates[V Fated](versions []V) (lines []string) {
+	for _, g := range groupVersions(versions, func(v V) string { return FateText(v) }) {
+		if g.shared != "" {
+			lines = append(lines, VersionRanges(g.versions)+": "+g.shared)
+		}
+	}
+	return lines
+}
+
+// History is what NameKeepers reads.
+type History interface {
+	KeyHistory(context.Context, *vaultpb.KeyHistoryRequest, ...grpc.CallOption) (*vaultpb.EventList, error)
+}
+
+// NameKeepers completes the fates of the versions that a person has kept. The state has neither the person nor their reason, so it
+// reads the key's history. If that is refused, slow or archived, the fates stay as they are.
+func NameKeepers[V Fated](ctx context.Context, c History, key string, versions []V) {
+	keptByPerson := slices.DeleteFunc(slices.Clone(versions), func(v V) bool {
+		cause := fsm.FateCause(v.GetFinish().GetKeptFor())
+		return v.GetFate() == nil || (cause != fsm.BecauseCancelled && cause != fsm.BecauseOrdered)
+	})
+	if len(keptByPerson) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, KeyPatience)
+	defer cancel()
+	next := func(q *vaultpb.KeyHistoryRequest, token string) { q.PageToken = token }
+	for page, err := range client.Pages(ctx, c.KeyHistory, &vaultpb.KeyHistoryRequest{Name: key}, next) {
+		if err != nil {
+			return
+		}
+		for _, e := range page.GetItems() {
+			for _, v := range keptByPerson {
+				// The first event at that time is the person's command. Those that follow have the cluster's own reasons.
+				keeps := e.GetVersion() == v.GetVersion() && e.GetTime().AsTime().Equal(v.GetFinish().GetKeptAt().AsTime())
+				if f := v.GetFate(); keeps && f.GetKeptBy() == "" && slices.Contains(keepingActions, fsm.Action(e.GetAction())) {
+					f.KeptBy, f.KeptReason = e.GetActor(), e.GetReason()
+				}
+			}
+		}
+	}
+}
+
+var keepingActions = []fsm.Action{fsm.ActionCancelDestroy, fsm.ActionWithdrawSignOff, "key.keep"}
+
+// ReleaseCommand returns the command with which a person lets a kept version go.
+func ReleaseCommand(key string, version uint32, replaced bool) string {
+	if replaced {
+		return signOffByName(key, version)
+	}
+	return suggest.Command("conclave key destroy %s --version %d", key, version) // only a replaced version can be signed off
+}
