@@ -142,3 +142,28 @@ func ReleaseCommand(key string, version uint32, replaced bool) string {
 	}
 	return suggest.Command("conclave key destroy %s --version %d", key, version) // only a replaced version can be signed off
 }
+
+// ClassDestroys begins each warning about a class with auto_destroy.
+const ClassDestroys = "THE CLASS DESTROYS finished versions by itself"
+
+// DestroyingClass warns of a class with auto_destroy that keys are about to enter, or returns "". The class may be nil.
+func DestroyingClass(c *vaultpb.Class) string {
+	after := c.GetAutoDestroy().AsDuration()
+	if after == 0 {
+		return ""
+	}
+	return quote.Line(ClassDestroys + ": in class " + c.GetName() + ", a version stops working when it has been finished for " +
+		plain.Duration(after) + ", and is destroyed " + plain.Duration(c.GetMinDestroyWait().AsDuration()) + " later")
+}
+
+// DestroyedByClass is DestroyingClass for a key that has entered its class. It is "" if the class destroys no version of such a key.
+func DestroyedByClass(k *vaultpb.Key) string {
+	for _, v := range k.GetVersions() {
+		then := fsm.Wait(v.GetFate().GetThenWaitsFor())
+		if v.GetVersion() == k.GetPrimaryVersion() && then != "" && then != fsm.WaitOrder {
+			return quote.Line(fmt.Sprintf("%s: in class %s, version %d of %s has this fate: %s",
+				ClassDestroys, k.GetClass(), v.GetVersion(), k.GetName(), sequel(v.GetFate())))
+		}
+	}
+	return ""
+}

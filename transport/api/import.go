@@ -63,7 +63,10 @@ func (s keysServer) ImportKey(ctx context.Context, r *vaultpb.ImportKeyRequest) 
 		if err == nil {
 			reply.Warnings = untried
 		}
-		return warnOfFunds(reply, err)
+		if r.GetNextVersion() {
+			return warnOfFunds(reply, err)
+		}
+		return warnOfClass(reply, err)
 	})
 }
 

@@ -48,10 +48,18 @@ func warnOfFunds(reply *vaultpb.KeyReply, err error) (*vaultpb.KeyReply, error) 
 	return reply, err
 }
 
+// warnOfClass is for a key that has just entered its class.
+func warnOfClass(reply *vaultpb.KeyReply, err error) (*vaultpb.KeyReply, error) {
+	if warning := advice.DestroyedByClass(reply.GetKey()); warning != "" {
+		reply.Warnings = append(reply.Warnings, warning)
+	}
+	return warnOfFunds(reply, err)
+}
+
 // CreateKey implements vaultpb.KeysServer.
 func (s keysServer) CreateKey(ctx context.Context, r *vaultpb.CreateKeyRequest) (*vaultpb.KeyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.KeyReply, error) {
-		return warnOfFunds(s.keyReply(s.vault.Keys.Create(ctx, c, fsm.RequestID(r.GetRequestId()), newKeyFromPB(r))))
+		return warnOfClass(s.keyReply(s.vault.Keys.Create(ctx, c, fsm.RequestID(r.GetRequestId()), newKeyFromPB(r))))
 	})
 }
 
@@ -139,7 +147,7 @@ func (s keysServer) UpdateKey(ctx context.Context, r *vaultpb.UpdateKeyRequest) 
 // SetKeyClass implements vaultpb.KeysServer.
 func (s keysServer) SetKeyClass(ctx context.Context, r *vaultpb.SetKeyClassRequest) (*vaultpb.KeyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.KeyReply, error) {
-		return warnOfFunds(s.keyReply(s.vault.Keys.Order(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(r.GetName()), fsm.SetKeyClass{
+		return warnOfClass(s.keyReply(s.vault.Keys.Order(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(r.GetName()), fsm.SetKeyClass{
 			Name: fsm.KeyName(r.GetName()), Class: r.GetClass(), Reason: r.GetReason(),
 		})))
 	})

@@ -133,6 +133,7 @@ type settingView struct {
 	Class           string                   // the chosen one; empty: none yet
 	Check           *vaultpb.CheckClassReply // nil: the viewer may not ask for it
 	UnderSignOff    string                   // why the move needs the approvals to destroy
+	Destroys        string                   // the warning about a class with auto_destroy
 	AddressRisk     string                   // of the move, or of any rotation period
 	Findings        []advice.Finding
 	RequestID, Here string
@@ -184,6 +185,9 @@ func (v *visit) previewClass(view *settingView) error {
 	view.Class = chosen
 	named := func(c *vaultpb.Class) bool { return c.GetName() == chosen }
 	view.AddressRisk = advice.AddressRiskIn(view.Key, view.Classes[slices.IndexFunc(view.Classes, named)])
+	if advice.KindOf(view.Key).AutoDestroy {
+		view.Destroys = advice.DestroyingClass(view.Classes[slices.IndexFunc(view.Classes, named)])
+	}
 	view.UnderSignOff = advice.MoveUnderSignOff(v.ctx(), v, chosen, view.Key.GetClass())
 	q := &vaultpb.ListDependantsRequest{Name: view.Key.GetName()}
 	if answer := advice.AskDependants(v.ctx(), v, q, advice.KeyPatience); answer.Warns() {

@@ -192,6 +192,9 @@ func TestARangeSkipsAKeptVersionWhichASignOffByNameFinishes(t *testing.T) {
 	class.ProtectInUse = fsm.MinPeriod
 	class.AutoDestroy = fsm.MinPeriod
 	c.Propose(fsm.CreateClass{Class: class})
+	officer := loggedIn(t, c, c.AdminCertificate)
+	officer.get("create").says("THE CLASS DESTROYS finished versions by itself: in class retiring")
+	officer.get("setting?name=k&set=class&class=retiring").says("THE CLASS DESTROYS")
 	c.Propose(fsm.SetKeyClass{Name: "k", Class: class.Name})
 	must(admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
 	must(admin.SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "k", Below: 2}))

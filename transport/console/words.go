@@ -41,7 +41,7 @@ var words = template.FuncMap{
 	"keepCause": advice.KeepCause, "unmovedWrite": advice.UnmovedWrite, "agreementStopped": advice.AgreementStopped,
 	"signedOffWhileScheduled": advice.SignedOffWhileScheduled,
 
-	"nextStep": advice.Standing, "scheduleHarm": advice.ScheduleHarm,
+	"nextStep": advice.Standing, "scheduleHarm": advice.ScheduleHarm, "destroyingClass": advice.DestroyingClass,
 
 	"action": actionName, "actions": plain.Actions, "amount": plain.Amount, "duration": plain.Duration,
 	"approvedBy": approval.ApprovedBy, "grouped": approval.Grouped, "checksummed": approval.Checksummed,

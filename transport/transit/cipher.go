@@ -130,7 +130,8 @@ func (r *request) encrypt(ctx context.Context) (any, error) {
 				if req.Context != nil && !convergent {
 					fresh.Labels = []*vaultpb.Label{{Name: derivedLabel, Value: "true"}}
 				}
-				_, refused := r.keys.CreateKey(ctx, fresh)
+				created, refused := r.keys.CreateKey(ctx, fresh)
+				r.warnOfClass(created.GetKey())
 				if is(refused, kind.AlreadyExists) { // somebody was faster
 					refused = asAsked(ctx, r)
 				}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -106,4 +107,16 @@ func TestADatabaseThatAsksForItsScheduledKeyRaisesTheAlert(t *testing.T) {
 	w.expect(200, `"options":{"version":"2"}`, "db", "GET", "sys/mounts/kmip/db/tune", "") // or the plug-in never asks
 	w.expect(404, "no object named 1", "db", "GET", "kmip/db/data/1", "")
 	w.AwaitMisuse(fsm.DestructionTried, "db")
+}
+
+func TestAMountAndItsKeysSayThatTheirClassDestroys(t *testing.T) {
+	t.Parallel()
+	w := start(t)
+	class, _ := w.Node("n1").Replica.State().Classes().Get(fsm.ClassStandard)
+	class.Name, class.ProtectInUse, class.AutoDestroy = "retiring", fsm.MinPeriod, fsm.MinPeriod
+	w.Propose(fsm.CreateClass{Class: class})
+	w.expect(200, advice.ClassDestroys, "owner", "PUT", "sys/mounts/shop", `{"type": "transit", "options": {"class": "retiring", "x": "y"}}`)
+	w.expect(200, advice.ClassDestroys, "owner", "PUT", "shop/keys/k", `{}`)
+	w.expect(200, advice.ClassDestroys, "owner", "PUT", "shop/encrypt/upserted", `{"plaintext": "aGk="}`)
+	w.expect(204, "", "owner", "PUT", "sys/mounts/shop/tune", `{"options": {"class": "retiring"}}`) // the warning is in a header
 }

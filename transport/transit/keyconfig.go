@@ -69,6 +69,13 @@ func (r *request) warnOfRotation(k *vaultpb.Key) {
 	}
 }
 
+// warnOfClass says so if the class of a new key, which may be nil, destroys its versions.
+func (r *request) warnOfClass(k *vaultpb.Key) {
+	if warning := advice.DestroyedByClass(k); warning != "" {
+		r.warn("%s", warning)
+	}
+}
+
 // update reads the settings that are not states of versions. It returns nil if none of them changes.
 func (r catalog) update(k *vaultpb.Key) *vaultpb.UpdateKeyRequest {
 	req := &vaultpb.UpdateKeyRequest{RequestId: newID(), Name: r.key()}

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -131,10 +133,27 @@ func (f settingForm) read(p *params, name string) []string {
 // setTuned stores a record. A cluster whose feature level has no options and settings still records the rest.
 func (r mounts) setTuned(ctx context.Context, m *vaultpb.Mount) error {
 	err := r.setMount(ctx, m)
+	if err == nil {
+		r.noteDestroyingClass(ctx, m)
+	}
 	if !is(err, kind.Unsupported) || len(m.GetOptions())+len(m.GetSettings()) == 0 {
 		return err
 	}
 	r.warn("the options and the settings without effect were not recorded: %s", kind.Received(err))
 	m.Options, m.Settings = nil, nil
 	return r.setMount(ctx, m)
+}
+
+// noteDestroyingClass says so if the mount's keys get a class that destroys versions. A caller who may not read the class learns of
+// it when they create a key.
+func (r mounts) noteDestroyingClass(ctx context.Context, m *vaultpb.Mount) {
+	for _, option := range m.GetOptions() {
+		if option.GetName() != fsm.MountClass {
+			continue
+		}
+		reply, _ := r.classes.GetClass(ctx, &vaultpb.GetClassRequest{Name: option.GetValue()})
+		if warning := advice.DestroyingClass(reply.GetClass()); warning != "" {
+			r.notices = append(r.notices, warning)
+		}
+	}
 }

@@ -31,6 +31,7 @@ type door struct {
 	logins  vaultpb.LoginsClient
 	issuers vaultpb.IssuersClient
 	objects vaultpb.ObjectsClient
+	classes vaultpb.ClassesClient
 	ready   func(context.Context) error
 	system  []route // by way of the door, because capabilities reads the table that it stands in
 	rsaKeys rsaMaker
@@ -43,7 +44,8 @@ type door struct {
 func New(conn grpc.ClientConnInterface, ready func(context.Context) error, log *CallerLog) http.Handler {
 	return &door{
 		keys: vaultpb.NewKeysClient(conn), crypto: vaultpb.NewCryptoClient(conn), cluster: vaultpb.NewClusterClient(conn), access: vaultpb.NewAccessClient(conn),
-		logins: vaultpb.NewLoginsClient(conn), issuers: vaultpb.NewIssuersClient(conn), ready: ready, system: system, rsaKeys: make(rsaMaker, 1),
+		classes: vaultpb.NewClassesClient(conn),
+		logins:  vaultpb.NewLoginsClient(conn), issuers: vaultpb.NewIssuersClient(conn), ready: ready, system: system, rsaKeys: make(rsaMaker, 1),
 		objects: vaultpb.NewObjectsClient(conn), log: log,
 	}
 }

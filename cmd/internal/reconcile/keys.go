@@ -37,12 +37,13 @@ type step struct {
 
 	removals []*edit // of its users and its old class
 
-	want  Spec
-	have  *Spec                     // nil: the key does not exist
-	edit  *vaultpb.UpdateKeyRequest // all changes but class and limit
-	still []*vaultpb.StillAdmitted
-	risk  string // to the funds at its address
-	doubt string // why the key may not be the one that is meant
+	want      Spec
+	have      *Spec                     // nil: the key does not exist
+	edit      *vaultpb.UpdateKeyRequest // all changes but class and limit
+	still     []*vaultpb.StillAdmitted
+	risk      string // to the funds at its address
+	destroyed string // the warning that its new class destroys versions
+	doubt     string // why the key may not be the one that is meant
 
 	missing   error        // it does not exist, and apply cannot create it
 	first     *Spec        // the part of want that only restricts, until it is written; nil: there is none
@@ -100,8 +101,12 @@ func (p *Plan) compareKeys(ctx context.Context, specs []Spec) ([]*step, error) {
 	if err == nil && (!p.want.onlyKeys || slices.ContainsFunc(steps, func(s *step) bool { return s.locked })) {
 		err = p.noteLockdowns()
 	}
-	var assigned []string
+	var assigned, destroying []string
 	for _, s := range steps {
+		if s.destroyed != "" && !slices.Contains(destroying, s.destroyed) { // once for each class
+			destroying = append(destroying, s.destroyed)
+			p.Say("warning: %s", s.destroyed)
+		}
 		if s.want.Class != nil && len(s.Changes) > 0 {
 			assigned = append(assigned, *s.want.Class)
 		}
@@ -207,6 +212,9 @@ func (p *Plan) planKey(ctx context.Context, s *step) error {
 	}
 	s.compare(have)
 	s.risk = s.addressRisk(reply.GetKey(), p.class(name))
+	if (s.have == nil || differs(s.have.Class, want.Class)) && want.kind().AutoDestroy {
+		s.destroyed = advice.DestroyingClass(p.class(name))
+	}
 	switch misfit := want.fits(p.class(name)); {
 	case len(s.Changes) == 0:
 		return keybatch.AwaitForce(ctx, p.client, reply.GetKey())

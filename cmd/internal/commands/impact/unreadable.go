@@ -47,7 +47,7 @@ func WarnOfClassEffects(ctx context.Context, e *cli.Env, c *client.Client, check
 		}
 	}
 	if len(doomed) > 0 {
-		e.Say("warning: THE CLASS DESTROYS finished versions by itself, beginning with %s", someNames(doomed))
+		e.Say("warning: %s, beginning with %s", advice.ClassDestroys, someNames(doomed))
 	}
 	var all []*vaultpb.VersionDependants
 	for name, versions := range ended {
@@ -58,6 +58,18 @@ func WarnOfClassEffects(ctx context.Context, e *cli.Env, c *client.Client, check
 	warnOfUnreadable(e, "at once", all)
 	if check.GetMore() && slices.ContainsFunc(check.GetRaised(), endsDecryption) {
 		e.Say("warning: the list of effects is cut short, so decryption may end at once for versions that it does not name")
+	}
+}
+
+// WarnOfDestroyingClass is for keys that are about to move to a class. It is silent if WarnOfClassEffects has warned of the same
+// check, which may be nil.
+func WarnOfDestroyingClass(ctx context.Context, e *cli.Env, c *client.Client, class string, check *vaultpb.CheckClassReply) {
+	if slices.ContainsFunc(check.GetFollows(), func(f *vaultpb.ClassEffect) bool { return destroysByItself(f.GetControl()) }) {
+		return
+	}
+	reply, _ := c.GetClass(ctx, &vaultpb.GetClassRequest{Name: class}) // the move itself says what is wrong
+	if warning := advice.DestroyingClass(reply.GetClass()); warning != "" {
+		e.Say("warning: %s", warning)
 	}
 }
 

@@ -197,6 +197,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 				err = todo.planSignOffs(cmd.Context(), &b, c, plan)
 			case action == "set-class":
 				impact.WarnOfAddresses(cmd.Context(), e, c, todo.Class, withAddresses...)
+				impact.WarnOfDestroyingClass(cmd.Context(), e, c, todo.Class, nil)
 				err = todo.planMoves(cmd.Context(), &b, c, query, plan, classOf)
 			case action == "suspend" && dryRun: // the suspension itself does not wait for the answer
 				q := selecting(&vaultpb.ListDependantsRequest{}, query)

@@ -41,9 +41,21 @@ conclave request rules lists the rules of both kinds.`,
 }
 
 var classTable = cli.Layout{
-	Brief: []cli.Column{cli.At("name"), cli.As("hardware", "hardware_only"), cli.At("export"), cli.As("rotated", "rotate_every"), cli.As("destroyed after", "min_destroy_wait"), cli.At("lease"), cli.At("keys")},
+	Brief: []cli.Column{
+		cli.At("name"), cli.As("hardware", "hardware_only"), cli.At("export"), cli.As("rotated", "rotate_every"),
+		{Title: "DESTROYS", Value: destroys}, cli.At("lease"), cli.At("keys"),
+	},
 	Wide: append(cli.ColumnsOf("name", "hardware_only", "lease", "usage_log", "min_destroy_wait", "export", "rotate_every", "originator_period"),
-		cli.Column{Title: "APPROVALS", Value: approvalsOf}, cli.At("mfa"), cli.At("keys"), cli.At("built_in")),
+		cli.Column{Title: "APPROVALS", Value: approvalsOf}, cli.At("mfa"), cli.At("keys"), cli.At("built_in"),
+		cli.At("data_lifetime"), cli.At("auto_destroy")),
+}
+
+// destroys says whether a class destroys versions by itself. It returns any as every cli.Column does.
+func destroys(class cli.Object) any {
+	if after := (cli.Look{}).Cell(class.Get("auto_destroy")); after != cli.Empty {
+		return after + " after finish"
+	}
+	return "never by itself"
 }
 
 // approvalsOf is use:2,destroy:3.

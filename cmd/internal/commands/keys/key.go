@@ -70,6 +70,9 @@ func keyCreate(e *cli.Env) *cobra.Command {
 		if err == nil {
 			e.WarnOfBoundary(cmd.Context(), c, req.GetClass())
 			impact.WarnOfNewKey(cmd.Context(), e, c, reply.GetKey())
+			if warning := advice.DestroyedByClass(reply.GetKey()); warning != "" {
+				e.Say("warning: %s", warning)
+			}
 		}
 		return e.Show(reply, err)
 	})
@@ -333,6 +336,7 @@ func keySetClass(e *cli.Env) *cobra.Command {
 			move := &vaultpb.CheckClassRequest{Key: args[0], Class: &vaultpb.Class{Name: args[1]}}
 			would, _ := c.CheckClass(cmd.Context(), move) // the change itself says what is wrong
 			impact.WarnOfClassEffects(cmd.Context(), e, c, would)
+			impact.WarnOfDestroyingClass(cmd.Context(), e, c, args[1], would)
 			before, _ := c.GetKey(cmd.Context(), &vaultpb.GetKeyRequest{Name: args[0]})
 			warned := impact.WarnOfAddresses(cmd.Context(), e, c, args[1], before.GetKey()) // first, because the move may end it at once
 			if dryRun {
