@@ -61,7 +61,7 @@ type Misuse struct {
 	Who     Actor      `cbor:"2,keyasint,omitempty" level:"3"` // empty: an unidentified caller, or several identities if Folded
 	Key     KeyName    `cbor:"3,keyasint,omitempty" level:"3"` // empty: the attempt named no key that exists, or it is Folded
 	Version Version    `cbor:"4,keyasint,omitempty" level:"3"` // if the kind is about one
-	Which   string     `cbor:"5,keyasint,omitempty" level:"3"` // tells a wallet's limits apart, and an identity's revoked credentials
+	Which   string     `cbor:"5,keyasint,omitempty" level:"3"` // tells limits, revoked credentials and StaleMAC apart
 	Folded  bool       `cbor:"6,keyasint,omitempty" level:"3"` // it counts attempts that got no record of their own
 
 	// These describe the latest attempt.
@@ -80,6 +80,15 @@ type Misuse struct {
 	Raised            Time   `cbor:"16,keyasint,omitempty" level:"3"` // when it was opened, or last raised again
 	Acknowledged      Time   `cbor:"17,keyasint,omitempty" level:"3"`
 	AcknowledgedIndex uint64 `cbor:"18,keyasint,omitempty" level:"3"` // 0: it is open
+}
+
+// StaleMAC is Misuse.Which for a failed MAC search that left out a version which its data lifetime has finished. An expired token or
+// a few forged bytes cause that. The mark gives such attempts a record apart from the calls that name the version.
+const StaleMAC = "stale-mac"
+
+// Critical reports whether the record is shown as critical. Apply asks only its kind.
+func (m *Misuse) Critical() bool {
+	return m.Kind.Critical() && (m.Kind != DestructionTried || m.Which != StaleMAC)
 }
 
 // Slot is equal for attempts that belong in one record. It begins with the kind.

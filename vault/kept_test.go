@@ -273,3 +273,30 @@ func TestARangeStopsBeforeAVersionThatIsHeldAndNotKept(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAStaleMACIsAWarning(t *testing.T) {
+	class := fsm.Class{DataLifetime: time.Hour, ProtectInUse: time.Hour, AutoDestroy: time.Hour}
+	withAging(t, class, hsm.HMACSHA256, func(a *aging) {
+		time.Sleep(2*time.Hour + time.Minute)
+		app := a.Client(fsm.RoleUser, "app")
+		wantOpen := func(call misuse.Call, wantCritical, wantWarnings int) {
+			a.t.Helper()
+			call.Key, call.Versions = "k", []fsm.Version{1}
+			a.Node("n2").Misuse.Observe(call)
+			time.Sleep(10 * time.Second)
+			if critical, warning := a.Node("n1").Misuse.Tallies(a.Admin); critical.Open != wantCritical || warning.Open != wantWarnings {
+				a.t.Fatalf("after %+v, %d events are critical and %d are warnings", call, critical.Open, warning.Open)
+			}
+		}
+		wantOpen(misuse.Call{Caller: app, Action: fsm.OpVerifyMAC, Searched: true}, 0, 1)
+		for i := range fsm.MaxOwnMisuses { // no flood of them is folded into a critical record
+			wantOpen(misuse.Call{Caller: a.Client(fsm.RoleUser, fmt.Sprint("app", i)), Action: fsm.OpVerifyMAC, Searched: true}, 0, min(i+2, 10))
+		}
+		if a.first().DestroyAt.IsZero() {
+			a.t.Fatal("a stale MAC has held the destruction")
+		}
+		wantOpen(misuse.Call{Caller: app, Action: fsm.OpDecrypt, Searched: true}, 1, 10)
+		other := a.Client(fsm.RoleUser, "app0")
+		wantOpen(misuse.Call{Caller: other, Action: fsm.OpVerifyMAC, Err: guard.ErrKeyState}, 2, 10)
+	})
+}

@@ -20,8 +20,11 @@ classes:
     protect_in_use: 90d
     min_destroy_wait: 30d
 
-  # Only for data that expires, such as sessions: OLD VERSIONS ARE DESTROYED.
+  # Only for data that expires on your own servers: OLD VERSIONS ARE DESTROYED.
   # data_lifetime must cover the data, cached data keys and your backups of it.
+  # Not for cookies or links: one that comes back late keeps its version. Then
+  # lengthen data_lifetime, or erase on a fixed date with key destroy
+  # --override-in-use.
   # Once the rule for destroy is in force, creating such a class needs approval.
   - name: expiring
     lease: leased

@@ -33,7 +33,7 @@ func misuseToPB(m *fsm.Misuse) *vaultpb.Alert {
 	r := alert.EventRuleOf(m.Kind)
 	what, next := alert.DescribeEvent(m)
 	return &vaultpb.Alert{
-		Name: string(m.Kind), Severity: r.Severity(), Since: stamp(m.First), What: what, Why: r.Why, Next: next,
+		Name: string(m.Kind), Severity: alert.SeverityOf(m), Since: stamp(m.First), What: what, Why: r.Why, Next: next,
 		Event: &vaultpb.AlertEvent{
 			Id: m.ID, Actor: string(m.Who), Key: string(m.Key), Version: uint32(m.Version), Action: m.Action, Credential: m.Credential,
 			Address: m.Address, Count: m.Count, LastAt: stamp(m.Last), Cause: m.Detail, Folded: m.Folded,

@@ -37,6 +37,8 @@ type Message struct {
 	Events map[string]fsm.Time `json:"events"`
 	// Page is set in a message of the kind RequestOpened, whose Events are requests.
 	Page string `json:"page,omitempty"`
+	// Lesser marks a message whose events are warnings although their kind is critical: see fsm.StaleMAC.
+	Lesser bool `json:"lesser,omitempty"`
 }
 
 // AnnouncerConfig is the configuration of an Announcer.
@@ -119,7 +121,8 @@ func (a *Announcer) announce(ctx context.Context, s *fsm.State) {
 	}
 	for _, kind := range fsm.MisuseKinds() {
 		fresh := slices.DeleteFunc(slices.Collect(s.Misuses().Open(kind)), func(m *fsm.Misuse) bool { return told[m.ID] >= m.Raised })
-		for _, m := range a.messages(fresh) {
+		lesser := slices.DeleteFunc(slices.Clone(fresh), func(m *fsm.Misuse) bool { return !isLesser(m) })
+		for _, m := range slices.Concat(a.messages(slices.DeleteFunc(fresh, isLesser)), a.messages(lesser)) {
 			if a.record(ctx, m, true) { // one that raises an event again replaces its first message
 				a.told.Messages = append(slices.DeleteFunc(a.told.Messages, func(old Message) bool { return old.ID == m.ID }), m)
 			}
@@ -136,24 +139,29 @@ func (a *Announcer) announce(ctx context.Context, s *fsm.State) {
 	}
 }
 
-// messages returns those that are due now for new events of one kind.
+func isLesser(m *fsm.Misuse) bool { return m.Kind.Critical() && !m.Critical() }
+
+// messages returns those that are due now for new events of one kind and severity.
 func (a *Announcer) messages(fresh []*fsm.Misuse) (all []Message) {
 	if len(fresh) == 0 {
 		return nil
 	}
 	r, now := EventRuleOf(fresh[0].Kind), time.Now()
-	if now.Sub(a.summarised[r.Kind]) < summaryEvery {
+	lesser := isLesser(fresh[0])
+	lane := r.Kind + fsm.MisuseKind(when(lesser, " %s", fsm.StaleMAC)) // a summary of warnings must not delay a critical message
+	if now.Sub(a.summarised[lane]) < summaryEvery {
 		return nil
 	}
 	if len(fresh) <= maxSingles && a.singles.AllowN(now, len(fresh)) {
 		for _, m := range fresh {
 			what := fmt.Sprintf("%s (event %s%s)", r.What, m.ID, when(m.Count > 1, ", %d attempts", m.Count))
-			all = append(all, Message{Kind: r.Kind, ID: m.ID, What: what, Events: map[string]fsm.Time{m.ID: m.Raised}})
+			all = append(all, Message{Kind: r.Kind, ID: m.ID, What: what, Lesser: lesser, Events: map[string]fsm.Time{m.ID: m.Raised}})
 		}
 		return all
 	}
-	a.summarised[r.Kind] = now
+	a.summarised[lane] = now
 	summary := Message{Kind: r.Kind, ID: fmt.Sprintf("%s+%d", fresh[0].ID, len(fresh)-1), Events: map[string]fsm.Time{}}
+	summary.Lesser = lesser
 	summary.What = fmt.Sprintf("%s (event %s%s)", r.What, fresh[0].ID, when(len(fresh) > 1, " and %d more", len(fresh)-1))
 	for _, m := range fresh {
 		summary.Events[m.ID] = m.Raised

@@ -66,6 +66,14 @@ func (r EventRule) Severity() string {
 	return Warning
 }
 
+// SeverityOf is that of the event's kind, except for a stale MAC.
+func SeverityOf(m *fsm.Misuse) string {
+	if m.Critical() {
+		return Critical
+	}
+	return Warning
+}
+
 // DescribeEvent says who tried what, and how to stop it. It is only for those who may see the event.
 func DescribeEvent(m *fsm.Misuse) (what, next string) {
 	what = EventRuleOf(m.Kind).What + ": " + Caller(m)

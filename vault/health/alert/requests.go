@@ -18,6 +18,9 @@ func (m Message) Severity() string {
 	if m.Kind == RequestOpened {
 		return Notice
 	}
+	if m.Lesser {
+		return Warning
+	}
 	return EventRuleOf(m.Kind).Severity()
 }
 

@@ -97,12 +97,20 @@ func (c Call) judge(s *fsm.State) (all []fsm.Misuse) {
 		switch v := k.VersionRecord(n); {
 		case v == nil:
 		case v.State == fsm.StateDestroyScheduled && !c.verifies():
-			found(fsm.DestructionTried, n, "")
+			found(fsm.DestructionTried, n, c.whichAttempt(s, k, v))
 		case !v.CompromisedAt.IsZero() || v.StolenTwin(s):
 			found(fsm.CompromisedTried, n, "")
 		}
 	}
 	return all
+}
+
+// whichAttempt returns fsm.StaleMAC or "". Every other failed search stays critical, because it can be the only sign of an archive.
+func (c Call) whichAttempt(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion) string {
+	if f := s.Schedule().Finish(k, v); c.Searched && c.Action == fsm.OpVerifyMAC && f.By == fsm.ByDataLifetime && f.Reached(s.Time()) {
+		return fsm.StaleMAC
+	}
+	return ""
 }
 
 // identify names the holder of a genuine credential, valid or not. It never takes a name from a certificate that the cluster does not

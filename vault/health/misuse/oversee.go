@@ -62,7 +62,7 @@ type Tally struct {
 func (m *Monitor) Tallies(c policy.Principal) (critical, warning Tally) {
 	for record := range m.plane.State().Misuses().Open("") {
 		t := &warning
-		if record.Kind.Critical() {
+		if record.Critical() {
 			t = &critical
 		}
 		if record.Who != c.ID {

@@ -58,6 +58,9 @@ func (m *Monitor) add(s *fsm.State, seen fsm.Misuse) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	pending := m.pending[seen.Kind]
+	if seen.Which == fsm.StaleMAC && !hasRoomForStaleMAC(s, pending, seen) {
+		return
+	}
 	seen = seen.Fit(maps.Values(pending)).Cleaned()
 	slot := seen.Slot()
 	if before := pending[slot]; before != nil && !s.Misuses().Settled(*before) {
@@ -65,6 +68,24 @@ func (m *Monitor) add(s *fsm.State, seen fsm.Misuse) {
 	}
 	pending[slot] = &seen
 	m.awaken()
+}
+
+// maxStaleMACs bounds the open records of stale MACs, well below the room of one identity. Beyond that room they would be folded into
+// a critical record together with named calls, and would take the records that those calls need.
+const maxStaleMACs = 10
+
+// hasRoomForStaleMAC reports whether an attempt has a record already, or can get its own. Otherwise only the usage log has it.
+func hasRoomForStaleMAC(s *fsm.State, pending map[string]*fsm.Misuse, seen fsm.Misuse) bool {
+	all := slices.AppendSeq(slices.Collect(s.Misuses().Open(seen.Kind)), maps.Values(pending))
+	stale := map[string]bool{seen.Slot(): true}
+	for _, record := range all {
+		if record.Which == fsm.StaleMAC && record.Slot() == seen.Slot() {
+			return true
+		} else if record.Which == fsm.StaleMAC {
+			stale[record.Slot()] = true
+		}
+	}
+	return len(stale) <= maxStaleMACs && !seen.Fit(slices.Values(all)).Folded
 }
 
 func (m *Monitor) awaken() {
