@@ -89,6 +89,30 @@ func (a Access) signOffGivenBy(command Command) (given []Grant) {
 	return given
 }
 
+// NewSignOffHolders returns everyone to whom a command gives sign-off, in order. A group of the cluster stands for its members.
+func (a Access) NewSignOffHolders(command Command) (holders []Who) {
+	for _, g := range a.signOffGivenBy(command) {
+		a.heldBy(&g, func(w Who) bool {
+			holders = append(holders, w)
+			return false // so that it visits every member
+		})
+	}
+	slices.Sort(holders)
+	return slices.Compact(holders)
+}
+
+// ValidCredentials returns the certificates and tokens that are valid at a time, for each of some identities.
+func (s *State) ValidCredentials(of []Who, at Time) map[Who][]*Certificate {
+	all := map[Who][]*Certificate{}
+	s.certificates.Scan(func(_ string, c *Certificate) bool {
+		if who := WhoOf(ActorOf(s.cluster.ID, c.Role, c.Name)); c.valid(at) && slices.Contains(of, who) {
+			all[who] = append(all[who], c)
+		}
+		return true
+	})
+	return all
+}
+
 // givesSignOffToNewCredential reports whether the command gives sign-off to someone whose credential or authority is newer than its
 // request. The approvers did not see that credential, and were not asked for it, because it could not yet sign off.
 func (x *execution) givesSignOffToNewCredential(r *ChangeRequest) bool {

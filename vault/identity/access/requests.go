@@ -136,6 +136,7 @@ func (k *Keeper) Request(ctx context.Context, c policy.Principal, id string) (Re
 		now := max(s.Time(), fsm.TimeOf(known))
 		found.Warnings = classWarnings(s, c, found.Command, now)
 		found.Warnings = append(found.Warnings, standingWarnings(s, found.Command, now)...)
+		found.Warnings = append(found.Warnings, holderWarnings(s, found.Command, now)...)
 		err = found.addCurrent(s)
 	}
 	return found, s.Applied(), err
