@@ -52,7 +52,7 @@ Without LEVEL the cluster goes to the next level, or stays where it is if there 
 
 Every node must respond and support the level. This cannot be undone: an older release cannot read what the new level writes.
 
-From level 6, the command names the versions whose sign-offs the raise to that level has withdrawn, for as long as they are kept.`,
+The command also names the versions whose sign-offs a raise has withdrawn, for as long as they are kept.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req := &vaultpb.RaiseFeatureLevelRequest{RequestId: e.Flags.RequestID}
