@@ -97,6 +97,14 @@ func keyToPB(k fsm.Key) *vaultpb.Key {
 	}
 }
 
+// briefKeyToPB has the fields that GetKeyRequest.brief names.
+func briefKeyToPB(k *fsm.Key) *vaultpb.Key {
+	return &vaultpb.Key{
+		Id: string(k.ID), Name: string(k.Name), Algorithm: k.Algorithm, Kind: k.KindName(), Labels: each(k.Labels, labelToPB),
+		Derived: k.Derivation != fsm.DerivationNone, Convergent: k.Derivation == fsm.DerivationConvergent,
+	}
+}
+
 func labelToPB(l fsm.Label) *vaultpb.Label { return &vaultpb.Label{Name: l.Name, Value: l.Value} }
 
 func labelFromPB(l *vaultpb.Label) fsm.Label {

@@ -67,6 +67,9 @@ func (s keysServer) CreateKey(ctx context.Context, r *vaultpb.CreateKeyRequest) 
 func (s keysServer) GetKey(ctx context.Context, r *vaultpb.GetKeyRequest) (*vaultpb.KeyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.KeyReply, error) {
 		k, index, err := s.vault.Control.Key(ctx, c, fsm.KeyName(r.GetName()))
+		if err == nil && r.GetBrief() && !k.Destroyed() { // a tombstone has no kind, which callers then infer from other fields
+			return &vaultpb.KeyReply{Key: briefKeyToPB(&k), Index: index}, nil
+		}
 		reply, err := s.keyReply(k, index, err)
 		if err != nil {
 			return nil, err

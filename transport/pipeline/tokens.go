@@ -21,7 +21,7 @@ const authorizationKey = "authorization"
 func (v *visitor) bearer(header []string, s *fsm.State) *visitor {
 	b := &visitor{CommonAuthInfo: v.CommonAuthInfo, door: v.door, remote: v.remote, address: v.address, from: v.from, proved: v.proved, clock: v.clock, conn: v.conn, exit: v.exit}
 	scheme, text, _ := strings.Cut(header[0], " ")
-	id, hash, err := warrant.ParseToken(strings.TrimSpace(text))
+	id, hash, err := derivedHashes.parse(strings.TrimSpace(text))
 	switch {
 	case len(header) == 1 && scheme == "Proof" && warrant.IsTokenID(text):
 		b.serial, b.secret = text, &b.proved
@@ -31,7 +31,7 @@ func (v *visitor) bearer(header []string, s *fsm.State) *visitor {
 	case err != nil:
 		b.err = fmt.Errorf("%w: %w", policy.ErrUnauthenticated, err)
 	default:
-		b.serial, b.secret = id, &hash
+		b.serial, b.secret = id, hash
 		b.findToken(s)
 	}
 	return b

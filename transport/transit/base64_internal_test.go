@@ -71,7 +71,7 @@ func (w *keepingWriter) Write(p []byte) (int, error) {
 
 func TestNoAnswerStaysInAPooledBuffer(t *testing.T) {
 	w := &keepingWriter{ResponseRecorder: httptest.NewRecorder()}
-	results{all: []result{{member: plaintextMember, value: []byte("secret"), encoding: std}}}.write(w, http.StatusOK, object{"lease_id": ""})
+	results{all: []result{{member: plaintextMember, value: []byte("secret"), encoding: std}}}.write(w, http.StatusOK, reply{})
 	if text := std.EncodeToString([]byte("secret")); !strings.Contains(w.Body.String(), text) || strings.Contains(string(w.given), text) {
 		t.Errorf("the answer is %q, and the buffer has %q", w.Body, w.given)
 	}

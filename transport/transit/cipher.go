@@ -91,7 +91,7 @@ func (r *request) demandContext(ctx context.Context, items []*params) error {
 	if !slices.ContainsFunc(items, func(p *params) bool { return len(p.bytes("context")) == 0 }) {
 		return nil
 	}
-	k, err := r.getKey(ctx)
+	k, err := r.getBriefKey(ctx)
 	if err == nil && derived(k) {
 		return invalid("missing 'context' for key derivation: key %s was created with derived=true", r.key())
 	}

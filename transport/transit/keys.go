@@ -80,7 +80,16 @@ func after(k *vaultpb.Key, so func(*vaultpb.KeyVersion) bool, none uint32) uint3
 
 // getKey is answered by the node itself while it has its lease.
 func (r *request) getKey(ctx context.Context) (*vaultpb.Key, error) {
-	reply, err := r.keys.GetKey(ctx, &vaultpb.GetKeyRequest{Name: r.key()})
+	return r.askForKey(ctx, &vaultpb.GetKeyRequest{Name: r.key()})
+}
+
+// getBriefKey is for the uses of a key, which read it at every request. The result may lack what GetKeyRequest.brief does not name.
+func (r *request) getBriefKey(ctx context.Context) (*vaultpb.Key, error) {
+	return r.askForKey(ctx, &vaultpb.GetKeyRequest{Name: r.key(), Brief: true})
+}
+
+func (r *request) askForKey(ctx context.Context, asked *vaultpb.GetKeyRequest) (*vaultpb.Key, error) {
+	reply, err := r.keys.GetKey(ctx, asked)
 	if is := advice.KindOf(reply.GetKey()); err == nil && !is.ShownBy(fsm.ProtocolVault) {
 		return nil, invalid("key %s is %s, and Vault's API cannot use such a key", r.key(), is.Noun)
 	}

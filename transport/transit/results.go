@@ -94,16 +94,33 @@ const maxPooledAnswer = 256 << 10
 
 var answerBuffers = sync.Pool{New: func() any { return new([]byte) }} // sync.Pool has no type
 
-// write answers with the results as the data of an envelope that has the members after that one.
-func (rs results) write(w http.ResponseWriter, code int, envelope object) {
-	const around = 80                 // what a result takes beside its value
-	rest, _ := json.Marshal(envelope) // of strings, numbers and nil
+// reply is the envelope that Vault puts around an answer. No answer has a lease, or is wrapped. It is a struct because encoding a map
+// took 3 % of a small request.
+type reply struct {
+	Auth          object    `json:"auth"`
+	Data          any       `json:"data"` // each route has its own type
+	LeaseDuration int       `json:"lease_duration"`
+	LeaseID       string    `json:"lease_id"`
+	Renewable     bool      `json:"renewable"`
+	RequestID     string    `json:"request_id"`
+	Warnings      []string  `json:"warnings"`
+	WrapInfo      *struct{} `json:"wrap_info"`
+}
+
+// beforeData begins the JSON of a reply that has no Auth.
+const beforeData = `{"auth":null,"data":`
+
+// write answers with the results as the data of an envelope, whose Auth and Data must be nil.
+func (rs results) write(w http.ResponseWriter, code int, envelope reply) {
+	const around = 80                  // what a result takes beside its value
+	empty, _ := json.Marshal(envelope) // of strings, numbers and nil
+	rest := empty[len(beforeData+"null"):]
 	size := len(rest) + around
 	for i := range rs.all {
 		size += std.EncodedLen(len(rs.all[i].value)) + around
 	}
 	pooled := answerBuffers.Get().(*[]byte)
-	b := append(slices.Grow((*pooled)[:0], size), `{"auth":null,"data":`...)
+	b := append(slices.Grow((*pooled)[:0], size), beforeData...)
 	if rs.batch {
 		b = append(batchMember.begin(append(b, '{')), '[')
 		for i := range rs.all {
@@ -113,7 +130,7 @@ func (rs results) write(w http.ResponseWriter, code int, envelope object) {
 	} else {
 		b = rs.all[0].appendTo(b, false)
 	}
-	b = append(append(append(b, ','), rest[1:]...), '\n')
+	b = append(append(b, rest...), '\n')
 	w.Header().Set("Content-Length", strconv.Itoa(len(b)))
 	writeHeader(w, code)
 	_, _ = w.Write(b) // a client that went away reads nothing

@@ -157,7 +157,7 @@ func (s signing) parse(p *params) (version uint32, signature []byte) {
 }
 
 func (r *request) sign(ctx context.Context) (any, error) {
-	k, err := r.getKey(ctx)
+	k, err := r.getBriefKey(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +195,7 @@ func (r *request) checkMAC(k *vaultpb.Key) {
 }
 
 func (r *request) hmac(ctx context.Context) (any, error) {
-	k, err := r.getKey(ctx)
+	k, err := r.getBriefKey(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -370,13 +370,12 @@ func (r *request) reply(w http.ResponseWriter, id string, answer any) {
 		write(w, code, whole)
 	} else if answer != nil || r.auth != nil || r.warnings != nil {
 		r.warnings = append(r.warnings, r.notices...)
-		envelope := object{"request_id": id, "lease_id": "", "renewable": false, "lease_duration": 0, "wrap_info": nil, "warnings": r.warnings}
+		envelope := reply{RequestID: id, Warnings: r.warnings}
 		if of, is := answer.(results); is {
 			of.write(w, code, envelope)
 			return
 		}
-		envelope["auth"] = r.auth
-		envelope["data"] = answer
+		envelope.Auth, envelope.Data = r.auth, answer
 		write(w, code, envelope)
 	} else {
 		w.WriteHeader(http.StatusNoContent)
