@@ -59,15 +59,59 @@ func (c *ownCluster) appoint(t *testing.T) {
 	}
 }
 
-// comparison takes the runbook's commands that show how a survivor's log ends. Call the result once the survivor has stopped.
+// comparison takes the runbook's commands that show how a survivor's log and the backups end. Call the result once the survivor has
+// stopped, and after saveCollected.
 func (c *ownCluster) comparison(t *testing.T, book *manualtest.Page, n *member) func() {
 	t.Helper()
 	key, list := book.Args("log-key", "/etc/conclave/node.yaml", n.config()), book.Args("log list", "/var/lib/conclave", n.data())
+	verify := book.Args("backup verify")
 	return func() {
 		t.Helper()
+		c.admin.ok(t, verify...)
 		c.admin.ok(t, key...)
 		if out := c.admin.ok(t, list...).out; !strings.HasPrefix(out, "INDEX") || !strings.Contains(out, "key.create") {
 			t.Errorf("the end of the log of %s lacks the latest key:\n%s", n.id, out)
+		}
+	}
+}
+
+func (c *ownCluster) collected() string { return filepath.Join(c.admin.dir, "collected") }
+
+// saveCollected saves a backup where the runbook looks for it.
+func (c *ownCluster) saveCollected(t *testing.T) {
+	t.Helper()
+	if err := os.MkdirAll(c.collected(), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	c.admin.ok(t, "backup", "save", filepath.Join(c.collected(), "nightly.backup"))
+}
+
+// TestASurvivorShowsThatItIsBehindTheBackup: the only survivor was down while a key was created and saved.
+func TestASurvivorShowsThatItIsBehindTheBackup(t *testing.T) {
+	t.Parallel()
+	c := own(t, "ceremony")
+	c.asOnThePages(t)
+	behind, current := c.nodes[2], c.nodes[0]
+	c.stop(t, behind)
+	c.admin.ok(t, "key", "create", "late", "--algorithm", c.signer())
+	c.saveCollected(t)
+	c.stop(t, c.nodes[1])
+	c.stop(t, current)
+
+	extent := func(args ...string) (epoch, events int) {
+		t.Helper()
+		said := c.admin.ok(t, args...).errors
+		_, numbers, _ := strings.Cut(said, ": epoch ")
+		if _, err := fmt.Sscanf(numbers, "%d, %d events", &epoch, &events); err != nil {
+			t.Fatalf("%s does not say how far it reaches: %v\n%s", args, err, said)
+		}
+		return epoch, events
+	}
+	savedEpoch, saved := extent("backup", "verify", c.collected())
+	for n, wantBehind := range map[*member]bool{behind: true, current: false} {
+		epoch, events := extent("recover", "--config", n.config(), "--reason", "a fire", "--out", filepath.Join(c.dir, n.id+".request"))
+		if epoch != savedEpoch || (events < saved) != wantBehind {
+			t.Errorf("%s has epoch %d and %d events, and the backup has epoch %d and %d events", n.id, epoch, events, savedEpoch, saved)
 		}
 	}
 }
@@ -79,6 +123,7 @@ func TestMostNodesAreLost(t *testing.T) {
 	c.asOnThePages(t)
 	last := c.nodes[2]
 	burned, found := c.nodes[0], c.nodes[1]
+	c.saveCollected(t)
 	c.dies(t, burned)
 	kept := c.dies(t, found)
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/cluster"
+	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -105,6 +106,32 @@ func TestAWitnessThatWinsAnElectionHandsOver(t *testing.T) {
 		w.leader("n1", "n2")
 		if !<-meanwhile {
 			t.Error("the witness did not lead first, or the others did not sign under it")
+		}
+	})
+}
+
+func TestARecoveryOnAWitnessSaysThatItGetsTheMasterKey(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		w.witness = "w"
+		first := w.form(2)
+		w.join("w", first)
+		w.within(30*time.Second, "all vote", func() bool { return len(first.cluster.Voters()) == 3 })
+		w.genesis(first)
+		w.unseal("n1", "n2")
+		w.settled()
+		for _, id := range w.ids() {
+			w.kill(id)
+		}
+		for id, want := range map[fsm.NodeID]bool{"w": true, "n2": false} {
+			var told []recovery.Event
+			s := w.survivor(id)
+			_, err := s.Propose(w.ctx(), "a fire", false, func(e recovery.Event) { told = append(told, e) })
+			w.must(err)
+			if slices.Contains(told, recovery.Event(recovery.WitnessPromoted{})) != want {
+				t.Errorf("the recovery on %s reports %+v", id, told)
+			}
+			w.leaves(s)
 		}
 	})
 }

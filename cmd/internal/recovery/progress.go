@@ -29,6 +29,19 @@ type Event interface{ event() }
 // MadePIN reports that the PIN file of the new node's token was missing, and was created.
 type MadePIN struct{ Config config.Config }
 
+// Extent reports how far a survivor's state reaches, in the terms in which backups are compared.
+type Extent struct {
+	Epoch  uint32
+	Events uint64
+	Until  time.Time
+}
+
+// WitnessPromoted reports that the survivor is a witness, and will be an ordinary node in the new epoch.
+type WitnessPromoted struct{}
+
+func (Extent) event()          {}
+func (WitnessPromoted) event() {}
+
 // Waiting reports a wait for the leases of nodes that may only be cut off.
 type Waiting struct{ For time.Duration }
 

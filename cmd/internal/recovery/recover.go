@@ -71,7 +71,17 @@ func (s *Survivor) Propose(ctx context.Context, reason string, complete bool, te
 	if len(s.dropped) > 0 {
 		tell.of(s.dropped)
 	}
-	return s.Request(reason, complete)
+	request, err := s.Request(reason, complete)
+	if err != nil {
+		return request, err
+	}
+	// A survivor that was down lacks keys that the backups have, and no running node can tell it so.
+	state := s.State()
+	tell.of(Extent{Epoch: state.Cluster().Epoch, Events: state.Tree().Size, Until: state.Time().Time()})
+	if self, _ := state.Node(s.Self); self.Witness {
+		tell.of(WitnessPromoted{})
+	}
+	return request, nil
 }
 
 // readAnswers reads the custodians' files.

@@ -91,7 +91,7 @@ func Open(cfg config.Config, path string, logs []string, tell Progress, logKeys 
 func mayReceive(cfg config.Config) error {
 	if _, err := datadir.LoadMembership(cfg.DataDir); !errors.Is(err, datadir.ErrNoCluster) && !datadir.HalfRestored(cfg.DataDir) {
 		return errors.Join(fmt.Errorf("%s belongs to a cluster already, and nothing was changed: keep it, and either give data_dir a new "+
-			"path, or recover from the existing data (conclave recover)", cfg.DataDir), err)
+			"path, or recover from the existing data (conclave recover) if no backup has more events: conclave help quorum-lost", cfg.DataDir), err)
 	}
 	return cfg.MayBegin()
 }

@@ -174,8 +174,9 @@ func (s *Survivor) call(ctx context.Context, but fsm.NodeID) []Reply {
 func (s *Survivor) nobodyAnswers(ctx context.Context) error {
 	for _, w := range s.call(ctx, "") { // its name may have been another machine's
 		if !off(w.Err) {
-			return fmt.Errorf("%w: the former %s is still running. If its cluster has a leader, no restore is needed. Otherwise recover "+
-				"from its disk (conclave recover), or stop its server to abandon it", ErrLives, w.Node)
+			return fmt.Errorf("%w: the former %s is still running. If its cluster has a leader, no restore is needed. Otherwise compare "+
+				"it with the backup (conclave help quorum-lost). If the backup has more events, stop that server, keep its data "+
+				"directory, and try again. If not, recover from that node (conclave recover)", ErrLives, w.Node)
 		}
 	}
 	return nil

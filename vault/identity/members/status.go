@@ -377,7 +377,8 @@ func leaderless(voters []fsm.NodeID, nodes []NodeStatus) string {
 	}
 	return fmt.Sprintf("there is no leader: %d of %d voters answer, and %d must. Missing: %s. Start them, or repair the network between "+
 		"them. If they have new addresses, name those under peers in this node's file (conclave help machine-replaced). If their disks are "+
-		"permanently lost, custodians can recover the cluster from a surviving node: conclave recover",
+		"permanently lost, custodians can recover the cluster from a surviving node (conclave recover), or from a backup if that "+
+		"has more events: conclave help quorum-lost",
 		answer, len(voters), need, strings.Join(missing, ", "))
 }
 

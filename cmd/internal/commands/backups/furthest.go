@@ -69,7 +69,7 @@ func verifyFurthest(ctx context.Context, env *cli.Env, paths []string, who *cust
 // choose names the set with the latest state, and returns its backup.
 func choose(say func(string, ...any), sets []set) string { // any: as fmt takes them
 	best := slices.MaxFunc(sets, byState)
-	say("%s reaches furthest: restore this one", best.path)
+	say("%s reaches furthest: restore this one, unless a surviving node reaches as far (conclave help quorum-lost)", best.path)
 	if other := slices.MaxFunc(sets, byRestrictions); byRestrictions(other, best) > 0 {
 		say("warning: %s has later restrictions. Pass it to the restore with --log. If it is refused, restore %s instead, "+
 			"or repeat the restrictions by hand", other.Restrictions, other.path)

@@ -23,8 +23,8 @@ func RecoverCommand() *cobra.Command {
 		Short: "Recover a cluster from one surviving node after it has lost its quorum",
 		Long: `Use this command when more than half of the nodes are permanently lost, so that no leader can be elected. One surviving node
 continues alone with the data on its disk, once a threshold of custodians have signed the request. Stop that node's server first. If
-no node's disk is left, use conclave restore. Run both on a node's machine; the custodians take part with conclave ceremony recover.
-To take only a wallet's private key from a backup, use conclave wallet recover.
+no node's disk is left, or a backup has later data, use conclave restore. Run both on a node's machine; the custodians take part
+with conclave ceremony recover. To take only a wallet's private key from a backup, use conclave wallet recover.
 
 ` + guideHelp + `
 
@@ -38,7 +38,8 @@ Without --guide, it does one step and lists the next ones:
   conclave server --config n1.yaml
 
 The command first contacts the other nodes. It refuses if they are running, could still elect a leader, or have later entries.
-It cannot ask nodes that joined while this one was down, so compare all survivors' logs first: see conclave help quorum-lost.
+It cannot ask nodes that joined while this one was down, so compare all survivors' logs first. It then prints this node's epoch
+and number of events. Compare them with those that conclave backup verify prints: see conclave help quorum-lost.
 
 Changes that never reached this node are lost, and may include revocations. Keys are therefore held until an administrator releases
 them (conclave key release), and the custodians must appoint that administrator (conclave ceremony appoint). Use --complete only if

@@ -27,8 +27,9 @@ func RestoreCommand(env *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore BACKUP --config node.yaml (--reason TEXT (--guide DIR | --out REQUEST) | --answer FILE …)",
 		Short: "Restore a cluster from a backup",
-		Long: `Use this command when no node is left from which you could recover the cluster (conclave recover). One new node starts from
-a backup, once a threshold of custodians have signed the request and contributed their shares. Only their shares can open the backup.
+		Long: `Use this command when no node is left from which you could recover the cluster (conclave recover), or when a backup has
+later data than every surviving node. One new node starts from a backup, once a threshold of custodians have signed the request and
+contributed their shares. Only their shares can open the backup.
 
 Run this command on the new node's machine; the custodians take part with conclave ceremony recover. To take only a wallet's private
 key from a backup, use conclave wallet recover. To bring back a KMIP object in a running cluster, use conclave kmip restore.

@@ -31,6 +31,14 @@ func To(w io.Writer) recovery.Progress {
 			} else {
 				say(w, "node %s answers: it follows %q, votes: %t, and has entries up to %d", e.Node, e.Leader, e.Votes, e.Last.Index)
 			}
+		case recovery.Extent:
+			say(w, "this node: epoch %d, %d events, up to %s", e.Epoch, e.Events, plain.Stamp(e.Until))
+			say(w, "Before you send the request, compare that with all nodes' backups: conclave backup verify DIR\n"+
+				"If a backup has a later epoch, or more events in this epoch, a recovery here loses those changes, including keys. "+
+				"In that case stop here, keep this node's data directory, and restore that backup: conclave help quorum-lost")
+		case recovery.WitnessPromoted:
+			say(w, "warning: this node is a witness, and the recovery makes it an ordinary node, so this machine will get the master key. "+
+				"If another survivor has as many events, recover there instead")
 		case recovery.MadePIN:
 			say(w, "%s", token.MadePIN(e.Config))
 		case recovery.Waiting:

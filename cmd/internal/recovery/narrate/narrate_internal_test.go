@@ -30,6 +30,17 @@ func TestHeldWalletsWarnOfForgottenWithdrawals(t *testing.T) {
 	}
 }
 
+func TestASurvivorIsComparedWithTheBackups(t *testing.T) {
+	var out strings.Builder
+	To(&out)(recovery.Extent{Epoch: 2, Events: 41})
+	To(&out)(recovery.WitnessPromoted{})
+	for _, want := range []string{"epoch 2, 41 events", "conclave backup verify", "keep this node's data directory", "get the master key"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("want %q in:\n%s", want, &out)
+		}
+	}
+}
+
 func TestALostCertificatePointsToThePreviousPair(t *testing.T) {
 	for action, want := range map[fsm.Action]bool{"certificate.issue": true, fsm.ActionSuspend: false} {
 		var out strings.Builder
