@@ -24,22 +24,38 @@ func fitnessOf(n *vaultpb.NodeStatus) topology.Fitness {
 }
 
 // Unfit says which of a node's parts is sick, the HSM first; "" if none is.
-func Unfit(n *vaultpb.NodeStatus) string {
-	switch f := n.GetFitness(); {
-	case f.GetDeviceFails():
-		return "its HSM is failing"
-	case f.GetDiskStalled():
-		return "its disk is stalled"
-	case f.GetDiskSlow():
-		return "its disk is slow"
+func Unfit(n *vaultpb.NodeStatus) string { return fitnessOf(n).Fault() }
+
+func dependable(n *vaultpb.NodeStatus) bool { return fitnessOf(n).Dependable() }
+
+// OtherVoters divides the voters other than one node by whether a quorum can rely on them.
+func OtherVoters(s *vaultpb.StatusReply, id string) (counted []*vaultpb.NodeStatus, short topology.Shortfall) {
+	leader := leaderIn(s)
+	for _, n := range s.GetNodes() {
+		v := topology.Voter{
+			ID: n.GetId(), Fitness: fitnessOf(n), Term: n.GetTerm(),
+			Unreachable: n.GetRole() == "unreachable", NoLease: n.GetStanding() == "no lease",
+		}
+		switch {
+		case !n.GetVoter() || n.GetId() == id:
+		case v.Counts(leader):
+			counted = append(counted, n)
+		default:
+			short.Add(v)
+		}
 	}
-	return ""
+	return counted, short
 }
 
-// dependable reports whether a node can take part in an election, and connect to a node that has restarted. A disk
-// that is only slow allows both.
-func dependable(n *vaultpb.NodeStatus) bool {
-	return !n.GetFitness().GetDeviceFails() && !n.GetFitness().GetDiskStalled()
+func leaderIn(s *vaultpb.StatusReply) topology.Leader {
+	leader := nodeNamed(s, s.GetLeader())
+	switch {
+	case leader == nil || s.GetLeaderless() != "":
+		return topology.Leader{}
+	case leader.GetRole() == "unreachable" && Unfit(leader) != "": // it still leads, but accepts no connection for a status
+		return topology.Leader{Known: true, Term: nodeNamed(s, s.GetNode()).GetTerm()}
+	}
+	return topology.Leader{Known: true, Term: leader.GetTerm()}
 }
 
 // StandingWithFitness is a node's standing for people to read. Programs get the two in separate fields.

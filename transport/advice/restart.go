@@ -62,38 +62,22 @@ func nodeNamed(s *vaultpb.StatusReply, id string) *vaultpb.NodeStatus {
 
 // quorumWithout says why the other voters are no quorum, or returns "".
 func quorumWithout(s *vaultpb.StatusReply, id string) string {
-	leader := nodeNamed(s, s.GetLeader())
-	if leader == nil || s.GetLeaderless() != "" {
+	if !leaderIn(s).Known {
 		return "the cluster has no leader"
 	}
-	term := leader.GetTerm()
-	if leader.GetRole() == "unreachable" && Unfit(leader) != "" { // it still leads, but accepts no connection for a status
-		term = nodeNamed(s, s.GetNode()).GetTerm()
-	}
-	var others []*vaultpb.NodeStatus
-	voters, missing, sick := 0, []string{}, ""
-	for _, n := range s.GetNodes() {
-		if !n.GetVoter() {
-			continue
-		}
+	others, short := OtherVoters(s, id)
+	voters := len(others) + short.Len()
+	if nodeNamed(s, id).GetVoter() {
 		voters++
-		switch {
-		case n.GetId() == id:
-		case !dependable(n):
-			sick += fmt.Sprintf("; node %s does not count, because %s", n.GetId(), Unfit(n))
-		case n.GetRole() == "unreachable", n.GetTerm() != term, n.GetStanding() == "no lease":
-			missing = append(missing, n.GetId())
-		default:
-			others = append(others, n)
-		}
 	}
 	left := connectedWithout(others, id)
 	if left > voters/2 {
 		return ""
 	}
-	why := fmt.Sprintf("%d of %d voters would be left, and a quorum needs %d", left, voters, voters/2+1) + sick
-	if len(missing) > 0 {
-		why += "; not in contact with the leader: " + strings.Join(missing, ", ")
+	why := fmt.Sprintf("%d of %d voters would be left, and a quorum needs %d", left, voters, voters/2+1)
+	why = strings.Join(append([]string{why}, short.Unfit...), "; ")
+	if len(short.Away) > 0 {
+		why += "; not in contact with the leader: " + strings.Join(short.Away, ", ")
 	}
 	if left < len(others) {
 		why += "; the other voters reach each other only through this node, if at all"

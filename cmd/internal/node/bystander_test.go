@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 
@@ -162,6 +163,29 @@ func TestAHealthyNodeLeavesWhileAnotherIsDown(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestAHealthyNodeStaysWhileAnotherHasLostItsToken: n3 still votes, but could not connect to a peer again.
+func TestAHealthyNodeStaysWhileAnotherHasLostItsToken(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		w.withModules(3)
+		first := w.node("n1")
+		w.hang("n3")
+		w.awaitAlert(first, alert.HSMFailing)
+		err := w.reorder(w.ctx(), first, "n2", members.NodeRemoveIfSafe)
+		if refused, is := errors.AsType[*control.Refused](err); !is || !strings.Contains(refused.Message, "add a node first") {
+			t.Fatalf("the safe removal: %v", err)
+		}
+		if !w.signs(w.node("n2"), "k") {
+			t.Fatal("n2 stopped serving although its removal was refused")
+		}
+		w.addNode("n4", first)
+		w.within(time.Minute, "n4 votes", func() bool { return len(first.cluster.Voters()) == 4 })
+		w.must(w.reorder(w.ctx(), first, "n2", members.NodeRemoveIfSafe))
+		w.kill("n2")
+		w.module("n3").hung.Store(false)
+	})
 }
 
 // TestMembersChangeAroundADeadNode follows the runbooks in a cluster of five, where they need not wait for the dead n5.

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/health/topology"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -104,30 +105,40 @@ func (k *Keeper) ChangeNode(ctx context.Context, c policy.Principal, id fsm.Requ
 	return k.plane.Applied(), err
 }
 
-// majorityStays refuses a removal that the leader could not complete (missing, in package cluster). Until it could, the quorum would
-// depend on a node that its operator is about to switch off.
+// majorityStays refuses a removal that the leader could not complete (missing, in package cluster), or after which the quorum
+// would depend on a node that cannot survive an election.
 func (k *Keeper) majorityStays(ctx context.Context, leaving fsm.NodeID) error {
 	s := k.plane.State()
 	if n, member := s.Node(leaving); !member || n.RemovedAt != 0 {
 		return nil // a repeated request gets its first answer, and the state machine refuses any other
 	}
 	nodes, _ := k.ask(ctx, s)
-	stay, away := 0, []fsm.NodeID{}
+	_, led := k.plane.Proposer.Leader()
+	leader := topology.Leader{Known: led, Term: k.plane.Proposer.Term()}
+	stay, short := 0, topology.Shortfall{}
 	for _, n := range nodes {
 		if !n.Voter || n.ID == leaving {
 			continue
 		}
 		stay++
-		if n.Role == unreachable {
-			away = append(away, n.ID)
+		if v := n.asVoter(); !v.Counts(leader) {
+			short.Add(v)
 		}
 	}
-	if len(away) == 0 || stay-len(away) > stay/2 {
+	if short.Len() == 0 || stay-short.Len() > stay/2 {
 		return nil
 	}
 	return &control.Refused{Code: fsm.CodeConflict, Message: fmt.Sprintf(
-		"node %s was not removed, because only %d of the %d other voters respond, which is no majority: %s, or replace what is lost first",
-		leaving, stay-len(away), stay, keepRunning(leaving, away))}
+		"node %s was not removed, because only %d of the %d other voters can be relied on, which is no majority: %s",
+		leaving, stay-short.Len(), stay, short.BeforeRemoval(string(leaving)))}
+}
+
+func (n NodeStatus) asVoter() topology.Voter {
+	v := topology.Voter{ID: string(n.ID), Unreachable: n.Role == unreachable, NoLease: n.Standing == noLease, Term: n.Term}
+	if n.Fitness != nil {
+		v.Fitness = *n.Fitness
+	}
+	return v
 }
 
 func keepRunning(leaving fsm.NodeID, away []fsm.NodeID) string {

@@ -254,7 +254,8 @@ var nodeOrders = []nodeOrder{
 			"More than half of the nodes in the custodians' roster must remain. Otherwise, the custodians must first sign a roster without " +
 			"the node (conclave ceremony roster --leave-out).\n\n" +
 			"The removal completes only when a majority of the remaining voters responds. Until then, the quorum depends on the node " +
-			"that is leaving. The command warns of that, and with --if-safe it refuses and changes nothing.\n\n" +
+			"that is leaving. The command warns of that, and with --if-safe it refuses and changes nothing. As in conclave node " +
+			"can-restart, a voter with a failing HSM or a stalled disk does not count.\n\n" +
 			"With --stolen, the command waits for neither receipts nor a new roster, " +
 			"and reports what an attacker who has the machine may know.",
 		action: vaultpb.NodeAction_NODE_ACTION_REMOVE, reason: true,
@@ -312,7 +313,7 @@ func nodeChange(e *cli.Env, o nodeOrder) *cobra.Command {
 		e.AsksFirst(c)
 	}
 	if o.action == vaultpb.NodeAction_NODE_ACTION_REMOVE {
-		c.Flags().BoolVar(&ifSafe, "if-safe", false, "refuse unless a majority of the remaining voters responds")
+		c.Flags().BoolVar(&ifSafe, "if-safe", false, "refuse unless a majority of the remaining voters responds and is fit")
 		c.Flags().BoolVar(&req.Stolen, "stolen", false, "remove the node immediately because an attacker may have the machine; needs --reason")
 		c.Flags().BoolVar(&req.KeepTokens, "keep-tokens", false,
 			"with --stolen: do not revoke API tokens, because the machine was off and the attacker cannot have read any requests")

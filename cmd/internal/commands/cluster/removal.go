@@ -11,9 +11,11 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/health/topology"
 )
 
 // removal is one run of node remove.
@@ -37,18 +39,25 @@ func (r *removal) check(ctx context.Context, e *cli.Env, c *client.Client) error
 		return nil // the removal's own error says more
 	}
 	name := r.req.GetNode()
-	r.away = strings.Join(waitsFor(s.GetNodes(), name), " or ")
-	if r.away == "" {
+	short := shortfallWithout(s, name)
+	if short.Len() == 0 {
 		return nil
 	}
+	r.away = strings.Join(short.Away, " or ")
 	// A repeated request must get its first answer, and not the claim that nothing was changed.
 	begun := slices.ContainsFunc(s.GetNodes(), func(n *vaultpb.NodeStatus) bool {
 		return n.GetId() == name && n.GetStanding() == fsm.StandingRemoving.String()
 	})
 	switch {
 	case r.ifSafe && !begun:
-		return kind.New(kind.Conflict, fmt.Sprintf("node %s was not removed, because no majority of the other voters responds", name),
-			map[string]string{kind.MetaTry: r.advice() + ", or replace what is lost first"})
+		return kind.New(kind.Conflict, fmt.Sprintf("node %s was not removed, because no majority of the other voters can be relied on", name),
+			map[string]string{kind.MetaTry: short.BeforeRemoval(name)})
+	case len(short.Unfit) > 0:
+		e.Say("warning: without %s, the cluster can lose its quorum at the next election or restart, so add a node: %s",
+			name, strings.Join(short.Unfit, "; "))
+		if r.away != "" {
+			e.Say("warning: %s", r.advice())
+		}
 	case r.req.GetStolen():
 		e.Say("warning: no majority of the other voters responds, so the cluster has no quorum without %s: %s", name, r.advice())
 	default:
@@ -86,22 +95,12 @@ func (r *removal) send(ctx context.Context, c *client.Client) (reply *vaultpb.Ch
 	return reply, err
 }
 
-// waitsFor returns the unreachable voters if the removal of a node cannot complete without them, because it needs a majority of those
-// that stay. A node that responds with an error, such as a lost HSM, still votes.
-func waitsFor(nodes []*vaultpb.NodeStatus, name string) (away []string) {
-	stay, member := 0, false
-	for _, n := range nodes {
-		member = member || n.GetId() == name
-		if !n.GetVoter() || n.GetId() == name {
-			continue
-		}
-		stay++
-		if n.GetRole() == "unreachable" {
-			away = append(away, n.GetId())
-		}
+// shortfallWithout returns the voters that do not count, if the others that stay after the removal of a node are no majority.
+func shortfallWithout(s *vaultpb.StatusReply, name string) topology.Shortfall {
+	member := slices.ContainsFunc(s.GetNodes(), func(n *vaultpb.NodeStatus) bool { return n.GetId() == name })
+	counted, short := advice.OtherVoters(s, name)
+	if stay := len(counted) + short.Len(); !member || len(counted) > stay/2 {
+		return topology.Shortfall{}
 	}
-	if !member || stay-len(away) > stay/2 {
-		return nil
-	}
-	return away
+	return short
 }

@@ -38,8 +38,34 @@ func TestARemovalSaysForWhomItWaits(t *testing.T) {
 		away []string
 		want string
 	}{{nil, ""}, {[]string{"n1"}, ""}, {[]string{"n2"}, "n2"}, {[]string{"n2", "n3"}, "n2 n3"}} {
-		if got := strings.Join(waitsFor(nodes(test.away...), "n1"), " "); got != test.want {
+		if got := strings.Join(shortfallWithout(&vaultpb.StatusReply{Nodes: nodes(test.away...)}, "n1").Away, " "); got != test.want {
 			t.Errorf("%v away: %q", test.away, got)
+		}
+	}
+}
+
+func TestARemovalCountsTheVotersThatARestartCounts(t *testing.T) {
+	for name, test := range map[string]struct {
+		third *vaultpb.NodeStatus
+		want  string
+	}{
+		"healthy":      {&vaultpb.NodeStatus{Term: 2}, ""},
+		"slow disk":    {&vaultpb.NodeStatus{Term: 2, Fitness: &vaultpb.NodeFitness{DiskSlow: true}}, ""},
+		"failing HSM":  {&vaultpb.NodeStatus{Term: 2, Fitness: &vaultpb.NodeFitness{DeviceFails: true}}, "add a node first"},
+		"stalled disk": {&vaultpb.NodeStatus{Term: 2, Fitness: &vaultpb.NodeFitness{DiskStalled: true}}, "its disk is stalled"},
+		"earlier term": {&vaultpb.NodeStatus{Term: 1}, "until n3 is back"},
+		"no lease":     {&vaultpb.NodeStatus{Term: 2, Standing: "no lease"}, "until n3 is back"},
+	} {
+		test.third.Id, test.third.Voter = "n3", true
+		s := &vaultpb.StatusReply{Leader: "n1", Nodes: []*vaultpb.NodeStatus{
+			{Id: "n1", Voter: true, Term: 2}, {Id: "n2", Voter: true, Term: 2}, test.third,
+		}}
+		short := shortfallWithout(s, "n2")
+		if (short.Len() == 0) != (test.want == "") || !strings.Contains(short.BeforeRemoval("n2"), test.want) {
+			t.Errorf("%s: %+v, want %q", name, short, test.want)
+		}
+		if short := shortfallWithout(s, "n3"); short.Len() > 0 {
+			t.Errorf("%s: the node itself cannot leave: %+v", name, short)
 		}
 	}
 }
