@@ -107,11 +107,8 @@ func (i Issuer) readChain(text string) (*fsm.Chain, error) {
 		return nil, invalid("the chain ends with %s, which is not a root; add the certificate of %s", root.Subject, root.Issuer)
 	}
 	chain, begins := &fsm.Chain{Version: i.Record.Versions[at].Version, NotAfter: fsm.TimeOf(own.NotAfter)}, own.NotBefore
-	if had, has := i.Chain(chain.Version); has { // lists of revocations and OCSP know an authority by its name
-		if was, err := parseChain(had); err == nil && !bytes.Equal(was.chain[0].RawSubject, own.RawSubject) {
-			return nil, invalid("version %d of %s has the subject %s, which cannot change; to use another subject, rotate the key first",
-				chain.Version, i.Key, was.chain[0].Subject)
-		}
+	if err := i.checkIdentity(i.Record.Versions[at], own); err != nil {
+		return nil, err
 	}
 	issuers, signers := i.State.Issuers(), []fsm.KeyName{i.Key} // a new root has signed its own certificate, and is not listed yet
 	for _, other := range issuers.All() {
@@ -137,6 +134,23 @@ func (i Issuer) readChain(text string) (*fsm.Chain, error) {
 		return nil, invalid("the chain does not verify: %w", err)
 	}
 	return chain, nil
+}
+
+// checkIdentity refuses a certificate that changes the subject or the key identifier, by which CRLs and OCSP know a version.
+func (i Issuer) checkIdentity(v fsm.KeyVersion, next *x509.Certificate) error {
+	had, has := i.Chain(v.Version)
+	if !has {
+		return nil
+	}
+	present, err := x509.ParseCertificate(had.Certificates[0])
+	if err != nil {
+		return nil //nolint:nilerr // a certificate that this release cannot read must stay replaceable
+	}
+	if !bytes.Equal(present.RawSubject, next.RawSubject) {
+		return invalid("version %d of %s has the subject %s, which cannot change; to use another subject, rotate the key first",
+			v.Version, i.Key, present.Subject)
+	}
+	return i.checkKeyID(v, present, next)
 }
 
 // lacks lists what a CA's certificate needs and does not have. An existing CA cannot easily get another certificate, so an imported one may
@@ -167,9 +181,9 @@ type CertificateRequest struct {
 	Index   uint64
 }
 
-// requestedSubject returns the subject in a request for the primary version. If it is inherited, the present chain stands in for
-// that of the external CA.
-func (i Issuer) requestedSubject(subject []fsm.Label, inherit bool) ([]byte, error) {
+// draftRequest returns the request for the primary version. If the subject is inherited, the present chain stands in for that of the
+// external CA.
+func (i Issuer) draftRequest(subject []fsm.Label, inherit bool) (*x509.CertificateRequest, error) {
 	spki := i.Record.PrimaryVersion().PublicKey
 	g, err := generationBefore(i.State, i.Key, spki)
 	if err != nil {
@@ -180,7 +194,12 @@ func (i Issuer) requestedSubject(subject []fsm.Label, inherit bool) ([]byte, err
 		a.Inherit = []Term{TermSubject}
 		by.chain = g.above
 	}
-	return a.subject(g, &x509.CertificateRequest{}, spki, by)
+	draft := &x509.CertificateRequest{}
+	if draft.RawSubject, err = a.subject(g, draft, spki, by); err != nil {
+		return nil, err
+	}
+	draft.ExtraExtensions, err = g.requestExtensions()
+	return draft, err
 }
 
 // Request makes a request for the primary version of an issuer's key. With inherit, its subject is derived from the CA's present one.
@@ -191,11 +210,11 @@ func (k *Keeper) Request(
 	if err != nil {
 		return CertificateRequest{}, err
 	}
-	dn, err := i.requestedSubject(subject, inherit)
+	draft, err := i.draftRequest(subject, inherit)
 	if err != nil {
 		return CertificateRequest{}, err
 	}
-	shown, err := subjectText(dn)
+	shown, err := subjectText(draft.RawSubject)
 	if err != nil {
 		return CertificateRequest{}, err
 	}
@@ -204,13 +223,13 @@ func (k *Keeper) Request(
 	if err != nil {
 		return CertificateRequest{}, err
 	}
-	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{RawSubject: dn}, key)
+	der, err := x509.CreateCertificateRequest(rand.Reader, draft, key)
 	if err != nil {
 		return CertificateRequest{}, key.failed(err)
 	}
 	return CertificateRequest{
 		Text:    string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: der})),
-		Warning: i.sharedSubject(dn, i.Record.Primary), Index: i.State.Applied(),
+		Warning: i.sharedSubject(draft.RawSubject, i.Record.Primary), Index: i.State.Applied(),
 	}, nil
 }
 

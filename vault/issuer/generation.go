@@ -225,6 +225,9 @@ func (a Authority) follow(s *fsm.State, request *x509.CertificateRequest, by aut
 	if next.Certificate, err = a.inheriting(Authority{}).draft(request.PublicKey, subject, by); err != nil {
 		return successor{}, invalid("%w", err)
 	}
+	if next.SubjectKeyId = g.keptKeyID(); next.SubjectKeyId == nil {
+		next.SubjectKeyId, next.warning = requestedKeyID(request, by)
+	}
 	if len(a.Inherit) == 0 {
 		return next, nil
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto"
 	"crypto/rand"
-	"crypto/sha256"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -145,9 +144,6 @@ func (k *Keeper) revocationList(ctx context.Context, i Issuer, chain fsm.Chain) 
 func asCRLIssuer(ca *x509.Certificate) *x509.Certificate {
 	complete := *ca
 	complete.KeyUsage = cmp.Or(ca.KeyUsage, x509.KeyUsageCRLSign)
-	if len(ca.SubjectKeyId) == 0 {
-		id := sha256.Sum256(keyBits(ca)) // RFC 7093 §2, method 1
-		complete.SubjectKeyId = id[:20]
-	}
+	complete.SubjectKeyId = keyIDOf(ca)
 	return &complete
 }

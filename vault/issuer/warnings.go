@@ -40,6 +40,7 @@ func (i Issuer) Warnings() (byVersion map[fsm.Version]string, urgent []string) {
 		urgent = append(urgent, fmt.Sprintf("%s cannot issue: %s", i.Key, stopped))
 	}
 	urgent = append(urgent, i.replacementWarnings()...)
+	urgent = append(urgent, i.strayWarnings()...)
 	urgent = append(urgent, i.unpublishedParents()...)
 	var ended endings
 	for one := range issuers.IssuedBy(i.Key, "") {

@@ -233,7 +233,7 @@ func (k *Keeper) certify(ctx context.Context, i Issuer, by authority, next *x509
 	rand.Read(serial)
 	serial[0] = serial[0]&0x3f | 0x40
 	draft.Subject, next.SerialNumber = sha256.Sum256(spki), new(big.Int).SetBytes(serial)
-	if !next.IsCA { // RFC 5280 §4.2.1.2 wants one; an authority gets it from the library
+	if !next.IsCA { // RFC 5280 §4.2.1.2 wants one; the library derives it for an authority whose draft has none
 		next.SubjectKeyId = draft.Subject[:20]
 	}
 	if err := i.admits(draft, spki, use(spki).Caller); err != nil {
