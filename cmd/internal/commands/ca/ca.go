@@ -343,6 +343,7 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 		}
 		e.Say("have %s signed, then: %s", n.request, install)
 	default:
+		n.warnOfUntrustedRoot(e, had, primary)
 		signed, err := c.IssueAuthority(ctx, &n.certificate)
 		if err != nil {
 			return err

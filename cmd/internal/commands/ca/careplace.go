@@ -134,6 +134,24 @@ func (n *newIssuer) warnIfSubjectStays(e *cli.Env, text string) {
 	}
 }
 
+// warnOfUntrustedRoot concerns only a root that issues from templates. Any other root signs nothing until someone asks for a CA.
+func (n *newIssuer) warnOfUntrustedRoot(e *cli.Env, had *vaultpb.Issuer, primary uint32) {
+	name := n.key.GetName()
+	newRoot := n.certificate.GetName() == name && had.GetVersion() != primary
+	canIssue := len(had.GetTemplates()) > 0 && n.present != nil && had.GetStopped() == ""
+	switch {
+	case !newRoot || !canIssue:
+	case n.publishBefore == nil:
+		e.Say("warning: %s has templates, and version %d will issue at once, under a root that no relying party trusts yet. "+
+			"Such a root needs --publish-before, with a period longer than its distribution takes. To go back until you have "+
+			"distributed it: %s; see: conclave help ca-root",
+			name, primary, suggest.Command("conclave key set-primary %s --version %d", name, had.GetVersion()))
+	default:
+		e.Say("distribute the new root before version %d issues, and move intermediates only after that switch: %s",
+			primary, suggest.Command("conclave ca chain %s --roots --out root.pem", name))
+	}
+}
+
 func publishFlag(c *cobra.Command, into **durationpb.Duration) {
 	c.Flags().Var(cli.Period{Into: into}, "publish-before",
 		"publish the new key version's CRL for this long before it issues, such as 2d; the old version issues in the meantime")
