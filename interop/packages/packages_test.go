@@ -55,7 +55,7 @@ func TestAnRPMIsSignedWithAnApproval(t *testing.T) {
 		conclave group add releasers olga
 		conclave key create release/app --algorithm rsa-3072
 		conclave pgp key release/app --user-id Example --out example.asc
-		conclave class create release --from standard --approval use:1:releasers
+		conclave class create release --from standard --rotate-every 0 --approval use:1:releasers
 		conclave key set-class release/app release
 		conclave grant build sign,verify release
 		conclave grant @releasers verify release`)

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/vault/certs/certname"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/issuer/cahealth"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -345,7 +346,7 @@ func checkCommonName(subject []byte) error {
 }
 
 // draft is the certificate, but for its dates.
-func (a Authority) draft(public crypto.PublicKey, subject []byte, by authority) (*x509.Certificate, error) {
+func (a Authority) draft(public crypto.PublicKey, subject []byte, g *generation, by authority) (*x509.Certificate, error) {
 	c := &x509.Certificate{
 		PublicKey: public, IsCA: true, BasicConstraintsValid: true, MaxPathLen: int(a.PathLength), MaxPathLenZero: a.PathLength == 0,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign | x509.KeyUsageDigitalSignature, PermittedDNSDomainsCritical: true,
@@ -368,8 +369,8 @@ func (a Authority) draft(public crypto.PublicKey, subject []byte, by authority) 
 	c.ExtKeyUsage, badUsage = usagesOf(a.Usages)
 	c.Policies, badPolicy = policiesOf(a.Policies)
 	err := cmp.Or(badUsage, badPolicy, permittedBy(c).add(a.Permitted), excludedBy(c).add(a.Excluded))
-	if len(a.Permitted) > 0 && len(c.PermittedIPRanges) == 0 && !excludeAddresses(by.chain) {
-		c.ExcludedIPRanges = everyAddress()
+	if len(a.Permitted) > 0 && len(c.PermittedIPRanges) == 0 && !g.leavesAddressesToChain(by) {
+		c.ExcludedIPRanges = cahealth.EveryAddress()
 	}
 	return c, err
 }
@@ -524,6 +525,9 @@ func (k *Keeper) IssueAuthority(ctx context.Context, c policy.Principal, id fsm.
 	}, func(signed fsm.Issued) fsm.Command { return fsm.IssueCA{Issued: signed} })
 	if done.Warning = by.warning(now.Add(next.terms.Life)); a.Key == a.Issuer {
 		done.Chain = ""
+	}
+	if a.Key == "" && cahealth.OnlyRootExcludesAddresses(append([]*x509.Certificate{next.Certificate}, by.chain...)) {
+		next.warning = sentence(next.warning, openAddressesWarning("this CA")) // a CA of this cluster has it among its own warnings
 	}
 	done.Warning = sentence(done.Warning, next.warning,
 		omission(a.omitted(inRequest), "a CA gets only the subject and the URIs that were given for it"))

@@ -222,7 +222,7 @@ func (a Authority) follow(s *fsm.State, request *x509.CertificateRequest, by aut
 		return successor{}, err
 	}
 	next := successor{terms: a}
-	if next.Certificate, err = a.inheriting(Authority{}).draft(request.PublicKey, subject, by); err != nil {
+	if next.Certificate, err = a.inheriting(Authority{}).draft(request.PublicKey, subject, g, by); err != nil {
 		return successor{}, invalid("%w", err)
 	}
 	if next.SubjectKeyId = g.keptKeyID(); next.SubjectKeyId == nil {

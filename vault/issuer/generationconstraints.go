@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"crypto/x509"
 	"encoding/asn1"
-	"net"
 	"slices"
+	"strings"
+
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/issuer/cahealth"
 )
 
 // nameConstraints is the extension of RFC 5280 §4.2.1.10. Each subtree keeps its bytes.
@@ -47,20 +50,65 @@ func (of constraints) subtrees() (all []subtree) {
 	return all
 }
 
-// everyAddress is what a CA excludes if it permits some names and no address. RFC 5280 leaves a kind of name that is not
-// mentioned free, which nobody expects of addresses.
-func everyAddress() []*net.IPNet {
-	return []*net.IPNet{{IP: net.IPv4zero.To4(), Mask: net.CIDRMask(0, 32)}, {IP: net.IPv6zero, Mask: net.CIDRMask(0, 128)}}
+// exclusionsOf returns a CA's excluded subtrees, including the forms that crypto/x509 does not read.
+func exclusionsOf(c *x509.Certificate) []subtree {
+	var all nameConstraints
+	for _, e := range c.Extensions {
+		if e.Id.String() == oidNameConstraints {
+			_, _ = asn1.Unmarshal(e.Value, &all) // crypto/x509 has read it
+		}
+	}
+	return all.Excluded
 }
 
-// excludeAddresses reports whether one of these CAs excludes every address. A CA below it does not repeat that, because Java
-// fails on a chain in which two CAs have exclusions, if they include addresses of both families.
-func excludeAddresses(above []*x509.Certificate) bool {
-	return slices.ContainsFunc(above, func(c *x509.Certificate) bool {
-		return !slices.ContainsFunc(everyAddress(), func(all *net.IPNet) bool {
-			return !slices.ContainsFunc(c.ExcludedIPRanges, func(one *net.IPNet) bool { return bytes.Equal(one.Mask, all.Mask) })
-		})
-	})
+func hasExclusions(c *x509.Certificate) bool { return len(exclusionsOf(c)) > 0 }
+
+// leavesAddressesToChain reports whether the next certificate of a CA that is limited to names omits the exclusion of every address.
+// g is nil for a CA's first certificate.
+//
+// Java ignores the constraints of a trust anchor, so the root's exclusion is no reason to omit it. But Java also fails on a chain in
+// which two intermediates have exclusions, if those include addresses of both families.
+func (g *generation) leavesAddressesToChain(by authority) bool {
+	if len(by.chain) == 0 {
+		return false
+	}
+	intermediates, root := by.chain[:len(by.chain)-1], by.chain[len(by.chain)-1]
+	switch {
+	case slices.ContainsFunc(intermediates, cahealth.ExcludesAddresses):
+		return true
+	case !cahealth.ExcludesAddresses(root): // every verifier would accept addresses
+		return false
+	case g != nil && cahealth.ExcludesAddresses(g.own): // a renewal never weakens a CA
+		return false
+	}
+	return slices.ContainsFunc(intermediates, hasExclusions) || (g != nil && g.hasExclusionsBelow())
+}
+
+// hasExclusionsBelow reports whether a CA below this one has exclusions that will be in one chain with the next certificate.
+func (g *generation) hasExclusionsBelow() bool {
+	// A CA that is certified under a new key drops its own exclusion of every address.
+	stays := func(t subtree) bool { return g.again || !t.isEveryAddress() }
+	issuers := g.state.Issuers()
+	for c := range issuers.Unexpired() {
+		if c.Template != "" || c.Revoked() || !g.isOrIsAbove(issuers.Of(c.Key)) {
+			continue
+		}
+		if below, err := x509.ParseCertificate(c.Certificate); err == nil && slices.ContainsFunc(exclusionsOf(below), stays) {
+			return true
+		}
+	}
+	return false
+}
+
+func (g *generation) isOrIsAbove(other *fsm.Issuer) bool {
+	signedHere := func(id string) bool { return strings.HasPrefix(id, string(g.ca.Key)+":") }
+	leadsHere := func(c fsm.Chain) bool { return slices.ContainsFunc(c.Above, signedHere) }
+	return other.Key == g.ca.Key || slices.ContainsFunc(other.Chains, leadsHere)
+}
+
+func openAddressesWarning(ca string) string {
+	return "Java accepts certificates for any IP address from " + ca + ", because only the root excludes addresses; " +
+		"see: conclave help ca-constraints"
 }
 
 // constraints returns the name constraints of the next certificate: the inherited sides of had, and the other side of the draft.
@@ -70,16 +118,16 @@ func (g *generation) constraints(had []byte, next *x509.Certificate, by authorit
 	if _, err := asn1.Unmarshal(had, &old); err != nil {
 		return nil, err
 	}
-	// The exclusion of every address goes with the permitted side, and stands in the highest CA that needs it.
+	// The exclusion of every address goes with the permitted side, and stands in the highest intermediate that needs it.
 	noAddress := len(old.Permitted) > 0 && !slices.ContainsFunc(old.Permitted, subtree.isAddress) &&
-		excludeAddresses(slices.Concat([]*x509.Certificate{g.own}, g.above))
+		slices.ContainsFunc(slices.Concat([]*x509.Certificate{g.own}, g.above), cahealth.ExcludesAddresses)
 	if slices.Contains(inherit, TermExcluded) {
 		kept.Excluded = slices.DeleteFunc(old.Excluded, func(t subtree) bool { return noAddress && t.isEveryAddress() })
 	}
 	if slices.Contains(inherit, TermPermitted) {
 		kept.Permitted = old.Permitted
-		if noAddress && !excludeAddresses(by.chain) {
-			kept.Excluded = append(kept.Excluded, excludedBy(&x509.Certificate{ExcludedIPRanges: everyAddress()}).subtrees()...)
+		if noAddress && !g.leavesAddressesToChain(by) {
+			kept.Excluded = append(kept.Excluded, excludedBy(&x509.Certificate{ExcludedIPRanges: cahealth.EveryAddress()}).subtrees()...)
 		}
 	}
 	if len(kept.Permitted)+len(kept.Excluded) == 0 {

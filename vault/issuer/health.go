@@ -40,6 +40,9 @@ func (i Issuer) replacementWarnings() (all []string) {
 	if versions := ca.SharingSubject(); versions != nil {
 		all = append(all, sharingWarning(i.Key, versions))
 	}
+	if ca.AddressesOpen() {
+		all = append(all, openAddressesWarning(string(i.Key)))
+	}
 	all = append(all, policy.Lockouts(i.State, i.Record, ca.Now)...)
 	if end, due := ca.RootEnding(); due {
 		all = append(all, fmt.Sprintf("the root certificate of %s can be used until %s; see: conclave help ca-root",

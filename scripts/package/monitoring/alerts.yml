@@ -530,6 +530,13 @@ groups:
           summary: "issuers-same-subject: Java and Mbed TLS refuse valid certificates when they check CRLs, because two CRLs have the same issuer name."
           description: "Run conclave help ca-same-subject."
 
+      - alert: ConclaveIssuersAddressesOpen
+        expr: max by (job) (conclave_alert{name="issuers-addresses-open"}) == 1
+        labels: {severity: notice}
+        annotations:
+          summary: "issuers-addresses-open: Java ignores the constraints of a root, and accepts certificates for any IP address from such a CA."
+          description: "Run conclave help ca-constraints."
+
       - alert: ConclaveStepsStuck
         expr: max by (job) (conclave_alert{name="steps-stuck"}) == 1
         labels: {severity: warning}
@@ -741,7 +748,7 @@ groups:
           description: "Run conclave node undrain NODE."
 
       - alert: ConclaveUnlistedAlert
-        expr: max by (job, name, severity) (conclave_alert{name!~"no-node-serves|node-alone|node-gone|node-sealed|module-hung|key-damaged|integrity-failed|hsm-failing|disk-slow|tree-differs|state-damaged|replicas-differ|disk-full|clock-wrong|usage-log-full|usage-log-summarised|usage-log-cut|logs-filling|receiver-behind|refusals-repeated|backup-failed|backup-old|keys-not-backed-up|node-certificate-ending|authority-ending|administrator-ending|clients-ending|approvers-ending|external-cas-ending|kmip-clients-ending|kmip-duplicate-names|aws-credentials-ending|aws-mac-keys-rotating|addresses-ending|host-certificate-ending|keys-ending|versions-ending-in-use|decryption-ending|decryption-ended|versions-running-out|keys-stolen-twins|issuers-ending|issuers-stopped|issuers-without-crl|issuers-same-subject|issuers-distrusted|rotations-overdue|steps-stuck|drills-overdue|renewals-blocked|reviews-overdue|approvals-waiting|master-exposed|shares-inconsistent|node-no-lease|consensus-trouble|restart-needs-custodians|keys-held|destruction-held|versions-kept|restriction-unheard|network-timers-short|lease-too-short|confirmations-ambiguous|datacenter-mislabelled|link-relayed|link-impaired|dns-failing|network-timers-long|node-restarted|master-missing|master-rotation-unfinished|keys-running-out|roster-outdated|administrator-renewal-due|backup-never|versions-ending|versions-ended|destruction-coming|destruction-done|keys-lapsed|clients-lapsed|identities-running-out|roots-ending|key-compromised|node-drained"}) == 1
+        expr: max by (job, name, severity) (conclave_alert{name!~"no-node-serves|node-alone|node-gone|node-sealed|module-hung|key-damaged|integrity-failed|hsm-failing|disk-slow|tree-differs|state-damaged|replicas-differ|disk-full|clock-wrong|usage-log-full|usage-log-summarised|usage-log-cut|logs-filling|receiver-behind|refusals-repeated|backup-failed|backup-old|keys-not-backed-up|node-certificate-ending|authority-ending|administrator-ending|clients-ending|approvers-ending|external-cas-ending|kmip-clients-ending|kmip-duplicate-names|aws-credentials-ending|aws-mac-keys-rotating|addresses-ending|host-certificate-ending|keys-ending|versions-ending-in-use|decryption-ending|decryption-ended|versions-running-out|keys-stolen-twins|issuers-ending|issuers-stopped|issuers-without-crl|issuers-same-subject|issuers-addresses-open|issuers-distrusted|rotations-overdue|steps-stuck|drills-overdue|renewals-blocked|reviews-overdue|approvals-waiting|master-exposed|shares-inconsistent|node-no-lease|consensus-trouble|restart-needs-custodians|keys-held|destruction-held|versions-kept|restriction-unheard|network-timers-short|lease-too-short|confirmations-ambiguous|datacenter-mislabelled|link-relayed|link-impaired|dns-failing|network-timers-long|node-restarted|master-missing|master-rotation-unfinished|keys-running-out|roster-outdated|administrator-renewal-due|backup-never|versions-ending|versions-ended|destruction-coming|destruction-done|keys-lapsed|clients-lapsed|identities-running-out|roots-ending|key-compromised|node-drained"}) == 1
         labels: {severity: "{{ $labels.severity }}"}
         annotations:
           summary: "A node has raised the alert {{ $labels.name }}, for which this file has no rule."

@@ -373,6 +373,7 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="aws-mac-keys-rotating"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="addresses-ending"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="issuers-same-subject"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="issuers-addresses-open"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="issuers-stopped"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="steps-stuck"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="renewals-blocked"}', values: 1+0x5}
@@ -431,6 +432,7 @@ tests:
           - {labels: '{alertname="ConclaveAwsMacKeysRotating"}', value: 1}
           - {labels: '{alertname="ConclaveAddressesEnding"}', value: 1}
           - {labels: '{alertname="ConclaveIssuersSameSubject"}', value: 1}
+          - {labels: '{alertname="ConclaveIssuersAddressesOpen"}', value: 1}
           - {labels: '{alertname="ConclaveIssuersStopped"}', value: 1}
           - {labels: '{alertname="ConclaveStepsStuck"}', value: 1}
           - {labels: '{alertname="ConclaveRenewalsBlocked"}', value: 1}

@@ -1,6 +1,7 @@
 package alert_test
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 	"time"
@@ -55,5 +56,32 @@ func TestTheAlertsOfACAOutlastItsKey(t *testing.T) {
 				n.Error(a.What)
 			}
 		}
+	})
+}
+
+func TestANoticeNamesACAThatLeavesAddressesToItsRoot(t *testing.T) {
+	c := vaulttest.Start(t)
+	n1 := c.Node("n1")
+	certify := func(name fsm.KeyName, a issuer.Authority) *fsm.State {
+		t.Helper()
+		key := vault.NewKey{Name: name, Algorithm: hsm.ECDSAP256, Issues: fsm.IssuesX509}
+		_, _, notCreated := n1.Keys.Create(t.Context(), c.Admin, vaulttest.Request(), key)
+		a.Key, a.Name = name, []fsm.Label{{Name: "CN", Value: "The " + string(name)}}
+		signed, notSigned := n1.Issuers.IssueAuthority(t.Context(), c.Admin, vaulttest.Request(), a)
+		_, err := n1.Issuers.Set(t.Context(), c.Admin, vaulttest.Request(), name, nil, signed.Text+signed.Chain)
+		if err := cmp.Or(notCreated, notSigned, err); err != nil {
+			t.Fatal(err)
+		}
+		return n1.Replica.State()
+	}
+	names := []string{"dns:example.com"}
+	certify("root", issuer.Authority{Issuer: "root", PathLength: 2, Permitted: names})
+	certify("sound", issuer.Authority{Issuer: "root", Permitted: names})
+	before := certify("wary", issuer.Authority{Issuer: "root", PathLength: 1, Excluded: []string{"dns:bank.example.com"}})
+	after := certify("open", issuer.Authority{Issuer: "wary", Permitted: names})
+
+	play(t, alert.Facts{Now: after.Time(), State: before, Complete: true}, func(n *node) {
+		n.after(same, time.Hour, "")
+		n.after(func() { n.facts.State = after }, time.Hour, "+issuers-addresses-open")
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/health/calendar"
 	"github.com/conclave-vault/conclave/vault/health/topology"
+	"github.com/conclave-vault/conclave/vault/issuer/cahealth"
 )
 
 // Severities: for a critical alert somebody is woken, and a warning can wait for the morning.
@@ -328,6 +329,10 @@ var Rules = []Rule{
 		Why:  "Java and Mbed TLS refuse valid certificates when they check CRLs, because two CRLs have the same issuer name",
 		Next: "conclave help ca-same-subject", find: issuers(sharesSubject), hasNames: true,
 		describe: listed("CA has", "CAs have", "several key versions with the same subject", byName)},
+	{Name: "issuers-addresses-open", Severity: Notice, Cluster: true, Needs: overseers, slow: true,
+		Why:  "Java ignores the constraints of a root, and accepts certificates for any IP address from such a CA",
+		Next: "conclave help ca-constraints", find: issuers(cahealth.CA.AddressesOpen), hasNames: true,
+		describe: listed("CA relies", "CAs rely", "on the root to exclude IP addresses", byName)},
 	{Name: "issuers-distrusted", Severity: Warning, Cluster: true, Needs: overseers, slow: true, Why: "verifiers refuse what they issue, or soon will", Next: "conclave ca list",
 		find:     issuers(distrusted),
 		describe: counted("certificate authority is", "certificate authorities are", "revoked, or below one that is revoked or compromised")},
