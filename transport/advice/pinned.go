@@ -42,6 +42,29 @@ func AddressRiskIn(k *vaultpb.Key, class *vaultpb.Class) string {
 	return addressRisk(k, rollsOver || k.GetRotateEvery().AsDuration() > 0, class.GetOriginatorPeriod().AsDuration() > 0)
 }
 
+// StrandsFunds warns before versions of a key stop signing permanently, if their addresses may hold funds. Otherwise it returns "".
+// Version 0 means the whole key.
+func StrandsFunds(k *vaultpb.Key, versions ...uint32) string {
+	atStake := slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool {
+		accepted := v.GetVersion() < k.GetPrimaryVersion() && acceptsRotation(k)
+		return maySignAgain(v) && !accepted && (slices.Contains(versions, 0) || slices.Contains(versions, v.GetVersion()))
+	})
+	if !MayHoldFunds(k) || !atStake {
+		return ""
+	}
+	return "the address of key " + k.GetName() + " may hold funds, even if the key has never signed. A version that is deactivated, " +
+		"revoked or destroyed can never spend them, so move them first: conclave help key-with-funds"
+}
+
+// ChangeStrandsFunds is StrandsFunds for a change of a key's state. It also returns "" if the key cannot be read.
+func ChangeStrandsFunds(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKeyRequest) string {
+	if Lasting(req) == "" && req.GetAction() != vaultpb.KeyAction_KEY_ACTION_DESTROY {
+		return ""
+	}
+	reply, _ := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: req.GetName()}) // the change itself says what is wrong
+	return StrandsFunds(reply.GetKey(), req.GetVersion())
+}
+
 func maySignAgain(v *vaultpb.KeyVersion) bool {
 	return slices.Contains([]fsm.KeyState{fsm.StatePreActive, fsm.StateActive, fsm.StateSuspended}, fsm.StateNamed(v.GetState()))
 }

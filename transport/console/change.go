@@ -267,7 +267,8 @@ func (v *visit) consequences(view *changeView, req *vaultpb.ChangeKeyRequest) (e
 	if err != nil {
 		return err
 	}
-	view.Warnings = slices.DeleteFunc([]string{advice.Lasting(req), stops, revoking}, func(s string) bool { return s == "" })
+	funds := advice.ChangeStrandsFunds(v.ctx(), v, req)
+	view.Warnings = slices.DeleteFunc([]string{advice.Lasting(req), funds, stops, revoking}, func(s string) bool { return s == "" })
 	if view.action == rotate {
 		view.Halted, view.Warnings = v.halted(), afterRotation(view.Key)
 	}

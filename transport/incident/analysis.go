@@ -66,6 +66,9 @@ func (a Analyst) Incident(ctx context.Context, req *vaultpb.AnalyseIncidentReque
 	if warning := advice.Unrecognised(key, 0); warning != "" {
 		reply.Warnings = append(reply.Warnings, warning)
 	}
+	if warning := advice.StrandsFunds(key, 0); warning != "" {
+		reply.Warnings = append(reply.Warnings, warning)
+	}
 	reply.Warnings = append(reply.Warnings, advice.Copies(key, 0, vaultpb.KeyAction_KEY_ACTION_COMPROMISE)...)
 	reply.Warnings = append(reply.Warnings, advice.SuspendsCRLs(ctx, a.issuers, 0, key)...)
 	gaps := rest.Gaps

@@ -139,6 +139,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 			var suspendedIssuers, withAddresses []*vaultpb.Key
 			rotated := impact.Rotations{}
 			classOf := map[string]string{}
+			retiring := map[string]*vaultpb.Key{} // only the keys that may hold funds
 			unmatched := slices.Clone(query.GetClasses())
 			err = eachSelected(cmd, c, query, func(k *vaultpb.Key) {
 				if action == "resume" && !cli.NamesExactly(k, query.GetLabels()) {
@@ -156,6 +157,9 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 				}
 				if action == "set-class" && o.Detail == "" && advice.MayHoldFunds(k) {
 					withAddresses = append(withAddresses, k)
+				}
+				if action == "retire" && advice.MayHoldFunds(k) {
+					retiring[k.GetName()] = k
 				}
 				if action == "retire" {
 					for _, held := range advice.HeldDestructions(k) { // the job leaves these alone
@@ -189,6 +193,9 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 					return err
 				}
 				retirement.warn(e, todo, dryRun)
+				for _, k := range todo.Keys {
+					warnOfFunds(e, advice.StrandsFunds(retiring[k.Name], k.Versions...))
+				}
 				if dryRun && !e.Structured() && retirement.long(e) {
 					e.Say("nothing was changed; -o wide lists every key")
 					return e.WriteText(cli.PrintableLines(retirement.summary()))

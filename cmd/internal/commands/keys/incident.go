@@ -153,6 +153,7 @@ func (in *response) run(ctx context.Context, name string, back impact.Trial) err
 	revoke := &vaultpb.ChangeKeyRequest{Name: name, Action: vaultpb.KeyAction_KEY_ACTION_REVOKE, Reason: "key-compromise: " + in.reason, OccurredAt: in.occurred}
 	revoke.RefuseSignatures = in.refuse
 	warnOfCopies(in.env, in.key, revoke)
+	warnOfFunds(in.env, advice.StrandsFunds(in.key, 0))
 	err = in.step(ctx, incident.Record(in.key, in.refuse), advice.Lasting(revoke), in.change(ctx, revoke))
 	if err == nil && in.reason != "" {
 		err = checkRefusal(revoke, in.key)

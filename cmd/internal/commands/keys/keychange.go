@@ -78,6 +78,7 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 		if deactivates := advice.Lasting(req) != "" && !advice.Urgent(req); deactivates {
 			impact.WarnOfDeactivation(cmd.Context(), e, c, name, req.GetVersion(), time.Now())
 		}
+		warnOfFunds(e, advice.ChangeStrandsFunds(cmd.Context(), c, req))
 		retires := ch.restricts && !advice.Urgent(req)
 		if retires || preview.Dry {
 			impact.SayFindings(e, advice.StopsMariaDB(cmd.Context(), c, name, advice.KeyPatience)...)
@@ -189,6 +190,13 @@ func warnAfterwards(ctx context.Context, e *cli.Env, c *client.Client, q *vaultp
 func warnOfCopies(e *cli.Env, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest) {
 	for _, warning := range advice.Copies(k, req.GetVersion(), req.GetAction()) {
 		e.Say("%s", warning)
+	}
+}
+
+// warnOfFunds writes to stderr, and not into a question, so that --yes and scripts do not skip the warning.
+func warnOfFunds(e *cli.Env, risk string) {
+	if risk != "" {
+		e.Say("warning: %s", risk)
 	}
 }
 
