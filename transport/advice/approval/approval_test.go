@@ -202,7 +202,10 @@ func (n node) Explain(context.Context, *vaultpb.ExplainRequest, ...grpc.CallOpti
 }
 
 func (n node) GetWallet(context.Context, *vaultpb.GetWalletRequest, ...grpc.CallOption) (*vaultpb.WalletReply, error) {
-	return &vaultpb.WalletReply{Wallet: &vaultpb.Wallet{Rules: &vaultpb.WalletRules{Period: durationpb.New(day)}, Limits: []*vaultpb.LimitUse{
+	rules := &vaultpb.WalletRules{
+		Period: durationpb.New(day), Chains: []*vaultpb.ChainRules{{ChainId: 1, Fees: &vaultpb.FeeRules{PerTransaction: "0.02"}}},
+	}
+	return &vaultpb.WalletReply{Wallet: &vaultpb.Wallet{Rules: rules, Limits: []*vaultpb.LimitUse{
 		{ChainId: 1, Asset: "USDC", To: []string{other}, Remaining: "1", PerPeriod: "1"},
 		{ChainId: 1, Asset: "USDC", To: []string{"any"}, Remaining: n.remaining, PerPeriod: "2000000", Spent: "1500"},
 	}}}, nil
@@ -263,6 +266,62 @@ func TestEarlierPaymentsAndTheLimit(t *testing.T) {
 			t.Errorf("want %s, got:\n%s", c.want, got)
 		}
 	}
+}
+
+func reportedBy(t *testing.T, n node, c fsm.Command) string {
+	t.Helper()
+	b := read(t, c)
+	approval.NewWallets(n).Report(t.Context(), &b)
+	return b.Headline + "\n" + lines(b.Reported)
+}
+
+func TestAFeeThatNoRuleBoundsIsInTheHeadline(t *testing.T) {
+	const allowed, ruinous = "20000000000000000", "19926000000000000000"
+	costing := func(fee fsm.Units, chain uint64, c fsm.SignTransfer) fsm.SignTransfer {
+		c.Terms.FeeCeiling, c.Transfer.ChainID = fee, chain
+		return c
+	}
+	revocation := paying(fsm.KindTransfer, fsm.Payment{Token: usdc, To: shop, Allowance: fsm.SetsAllowance})
+	for name, command := range map[string]func(fsm.Units, uint64) fsm.Command{
+		"rescue": func(fee fsm.Units, chain uint64) fsm.Command {
+			return fsm.SignRescue(costing(fee, chain, paying(fsm.KindTransfer, million)))
+		},
+		"cancellation": func(fee fsm.Units, chain uint64) fsm.Command {
+			return costing(fee, chain, paying(fsm.KindCancellation))
+		},
+		"revocation": func(fee fsm.Units, chain uint64) fsm.Command { return costing(fee, chain, revocation) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			has(t, reportedBy(t, node{}, command(ruinous, 1)), ", for a fee of up to 19.926 ETH\n",
+				"! fee: up to 19.926 ETH, which is more than the 0.02 ETH that the rules allow")
+			has(t, reportedBy(t, node{}, command(allowed, 1)), ", for a fee of up to 0.02 ETH\n", "not ! fee")
+			has(t, reportedBy(t, node{}, command(allowed, 10)), "! fee: up to 0.02 ETH, and the rules allow no fee on this chain")
+			has(t, reportedBy(t, node{denies: true}, command(allowed, 1)), "! fee: up to 0.02 ETH, and whether the rules allow that is not known")
+		})
+	}
+	has(t, reportedBy(t, node{}, costing(allowed, 1, paying(fsm.KindTransfer, million))), "not fee")
+}
+
+func TestATrifleDoesNotMakeAnAddressTrusted(t *testing.T) {
+	signed := func(to string, approved bool) *vaultpb.SignedTransaction {
+		return &vaultpb.SignedTransaction{
+			Time: timestamppb.New(now), ChainId: 1, Approved: approved, Payments: []*vaultpb.WalletPayment{{To: to, Amount: "1", Asset: "USDC"}},
+		}
+	}
+	const warned, unapproved = " begins and ends like another address that was paid before, ", "only without approvers"
+	lower, higher := shop[:20]+"5"+shop[21:], shop[:20]+"7"+shop[21:]
+	poisoned := node{history: []*vaultpb.SignedTransaction{
+		signed(shop, true), signed(shop, false), signed(lower, false), signed(higher, false),
+	}}
+	for _, alike := range []string{lower, higher} {
+		theft := paying(fsm.KindTransfer, fsm.Payment{Token: usdc, To: alike, Amount: million.Amount})
+		has(t, reportedBy(t, poisoned, theft), "! lookalike: "+alike+warned+shop, ", "+unapproved, "not "+alike+warned+alike)
+	}
+	has(t, reportedBy(t, poisoned, paying(fsm.KindTransfer, million)), "not "+unapproved)
+
+	plain := node{history: []*vaultpb.SignedTransaction{signed(shop, true), signed(other, false)}}
+	batch := paying(fsm.KindBatch, million, fsm.Payment{Token: usdc, To: other, Amount: "5"})
+	has(t, reportedBy(t, plain, batch), "yes, all 2 addresses; paid "+unapproved+": "+other, "not lookalike")
 }
 
 func TestTheExamplesOfEIP55(t *testing.T) {

@@ -46,9 +46,9 @@ func ExpiresWithBlock(r *vaultpb.ChangeRequest) bool {
 func walletAct(command fsm.Command, terms []fsm.Term) string {
 	switch c := command.(type) {
 	case fsm.SignTransfer:
-		return transferAct(c, terms)
+		return transferAct(c, terms) + feeClause(command)
 	case fsm.SignRescue:
-		return "rescue funds: " + transferAct(fsm.SignTransfer(c), terms)
+		return "rescue funds: " + transferAct(fsm.SignTransfer(c), terms) + feeClause(command)
 	case fsm.SetWalletRules:
 		if s := signersOf(c); len(s.keys) > 0 {
 			return fmt.Sprintf("change the rules of wallet %s, whose funds %s keys can spend", c.Name, s.threshold)
@@ -64,6 +64,35 @@ func walletAct(command fsm.Command, terms []fsm.Term) string {
 		}
 	}
 	return ""
+}
+
+// unboundFee returns the highest fee of a transaction that may exceed the rules' limit on fees, because it may have to outbid an
+// attacker: a rescue, a cancellation, or the revocation of an allowance. For any other request, the fee is nil.
+func unboundFee(command fsm.Command) (fee *big.Rat, coin fsm.Asset) {
+	c, _ := transferOf(command)
+	t := c.Transfer
+	_, rescues := command.(fsm.SignRescue)
+	revokes := t.Kind == fsm.KindTransfer && len(t.Payments) > 0 && !slices.ContainsFunc(t.Payments, func(p fsm.Payment) bool {
+		return p.Allowance == fsm.NoAllowance || p.Amount != ""
+	})
+	mayOutbid := rescues || revokes || t.Kind == fsm.KindCancellation
+	if !mayOutbid || c.Terms.FeeCeiling == "" { // a message has no fee
+		return nil, coin
+	}
+	coin, listed := assetOf(c.Terms, "")
+	if !listed {
+		coin.Symbol = "units"
+	}
+	return inUnits(c.Terms.FeeCeiling.Int(), coin), coin
+}
+
+// feeClause ends the headline of a request whose fee can be the largest amount in it.
+func feeClause(command fsm.Command) string {
+	fee, coin := unboundFee(command)
+	if fee == nil {
+		return ""
+	}
+	return ", for a fee of up to " + decimal(fee, coin) + " " + coin.Symbol
 }
 
 func listChange(c fsm.ChangeAddressList) string {

@@ -3,6 +3,7 @@ package approval
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math/big"
 	"slices"
 	"strings"
@@ -22,13 +23,13 @@ const (
 	// namedNew is how many new destinations of a batch are named.
 	namedNew = 5
 
-	paidBefore, limitLeft = "paid before", "limit"
+	paidBefore, limitLeft, highFee = "paid before", "limit", "fee"
 
 	// nodeWarning names each of a request's warnings.
 	nodeWarning = "warning"
 )
 
-// Lookalike names the warning of a new address that a headline shows like a known one.
+// Lookalike names the warning of a destination that a headline shows like another address that was paid.
 const Lookalike = "lookalike"
 
 // SignedBefore names the warning of a transfer that the wallet's history has already.
@@ -58,8 +59,8 @@ type walletReport struct {
 	noWallet, noHistory string // why that part is not known
 }
 
-// Report adds whether the destinations of an open transfer were paid before, and what remains of its limits. For the rules of a
-// multisig wallet, it adds which key is the cluster's. If the node does not tell, the brief says so.
+// Report adds whether the destinations of an open transfer were paid before, what remains of its limits, and whether its fee
+// exceeds the rules. For the rules of a multisig wallet, it adds which key is the cluster's. If the node does not tell, the brief says so.
 func (ws *Wallets) Report(ctx context.Context, b *Brief) {
 	if s := signersOf(b.Command); b.open && len(s.keys) > 0 {
 		b.Reported = slices.Insert(b.Reported, 1, ws.ownKey(ctx, fsm.KeyOf(b.Command), s))
@@ -69,22 +70,50 @@ func (ws *Wallets) Report(ctx context.Context, b *Brief) {
 		return
 	}
 	var facts []Fact
+	if fee, coin := unboundFee(b.Command); fee != nil {
+		facts = ws.reportOf(ctx, b.Wallet).feeWarning(c.Transfer.ChainID, fee, coin)
+	}
 	if len(c.Transfer.Inner) > 0 {
 		facts = append(facts, Fact{Name: paidBefore, Value: "not known for the Safe, whose payments are not in the wallet's history"})
 	}
 	if len(c.Transfer.Payments) > 0 {
-		if ws.known[b.Wallet] == nil {
-			ws.known[b.Wallet] = ws.ask(ctx, b.Wallet)
-		}
+		w := ws.reportOf(ctx, b.Wallet)
 		if !slices.ContainsFunc(b.Reported, func(f Fact) bool { return f.Name == nodeWarning }) { // a node before release 0.5 sends none
 			facts = append(facts, toContracts(c)...)
 		}
-		facts = slices.Concat(facts, ws.known[b.Wallet].signedBefore(c), ws.known[b.Wallet].paid(c.Transfer))
+		facts = slices.Concat(facts, w.signedBefore(c), w.paid(c.Transfer))
 		if _, rescues := b.Command.(fsm.SignRescue); !rescues { // no limit applies to a rescue
-			facts = append(facts, ws.known[b.Wallet].limits(c)...)
+			facts = append(facts, w.limits(c)...)
 		}
 	}
 	b.Reported = slices.Insert(b.Reported, 1, facts...)
+}
+
+func (ws *Wallets) reportOf(ctx context.Context, name string) *walletReport {
+	if ws.known[name] == nil {
+		ws.known[name] = ws.ask(ctx, name)
+	}
+	return ws.known[name]
+}
+
+// feeWarning warns unless the wallet's rules are known to allow a fee.
+func (w *walletReport) feeWarning(chain uint64, fee *big.Rat, coin fsm.Asset) []Fact {
+	asked := "up to " + decimal(fee, coin) + " " + coin.Symbol
+	if w.noWallet != "" {
+		return []Fact{warning(highFee, asked+", and whether the rules allow that is "+w.noWallet)}
+	}
+	for _, rules := range w.wallet.GetRules().GetChains() {
+		most, readable := new(big.Rat).SetString(rules.GetFees().GetPerTransaction())
+		switch {
+		case rules.GetChainId() != chain || !readable:
+		case fee.Cmp(most) <= 0:
+			return nil
+		default:
+			return []Fact{warning(highFee, asked+", which is more than the "+decimal(most, coin)+" "+coin.Symbol+
+				" that the rules allow for a transaction")}
+		}
+	}
+	return []Fact{warning(highFee, asked+", and the rules allow no fee on this chain")}
 }
 
 func notKnown(err error) string { return "not known: " + kind.Received(err).Error() }
@@ -197,7 +226,8 @@ func validity(t *vaultpb.SignedTransaction) string {
 // earlier is the latest payment to an address.
 type earlier struct {
 	*vaultpb.WalletPayment
-	at time.Time
+	at       time.Time
+	approved bool // this payment, or any other to the address
 }
 
 // paidOn has the addresses that were paid on a chain. An allowance is no payment, and neither is an amount of zero.
@@ -205,9 +235,15 @@ func (w *walletReport) paidOn(chain uint64) map[string]earlier {
 	all := map[string]earlier{}
 	for _, t := range w.history {
 		for _, p := range t.GetPayments() {
-			if at := t.GetTime().AsTime(); t.GetChainId() == chain && !p.GetAllowance() && p.GetAmount() != "0" && at.After(all[p.GetTo()].at) {
-				all[p.GetTo()] = earlier{p, at}
+			if t.GetChainId() != chain || p.GetAllowance() || p.GetAmount() == "0" {
+				continue
 			}
+			last := all[p.GetTo()]
+			if at := t.GetTime().AsTime(); at.After(last.at) {
+				last.WalletPayment, last.at = p, at
+			}
+			last.approved = last.approved || t.GetApproved()
+			all[p.GetTo()] = last
 		}
 	}
 	return all
@@ -228,31 +264,48 @@ func (w *walletReport) paid(t fsm.Transfer) []Fact {
 	}
 	fresh := slices.DeleteFunc(slices.Clone(to), func(address string) bool { return paid[address].WalletPayment != nil })
 	answer := Fact{Name: paidBefore, Warns: len(fresh) > 0}
+	var text fsm.Phrase
 	switch last := paid[to[0]]; {
 	case len(to) == 1 && len(fresh) == 0:
-		answer.Value = fmt.Sprintf("yes, the wallet signed %s %s to it on %s",
-			plain.Amount(last.GetAmount()), last.GetAsset(), plain.Date(last.at))
+		text = fsm.Phrase{"yes, the wallet signed ", plain.Amount(last.GetAmount()), " ", last.GetAsset(), " to it on ", plain.Date(last.at)}
 	case len(fresh) == 0:
-		answer.Value = fmt.Sprintf("yes, all %d addresses", len(to))
+		text = fsm.Phrase{"yes, all ", len(to), " addresses"}
 	case len(to) == 1:
-		answer.Value = fmt.Sprintf("%s (%s)", no, w.searched())
+		text = fsm.Phrase{no, " (", w.searched(), ")"}
 	default:
-		answer.write(no, " for ", len(fresh), " of ", len(to), " addresses (", w.searched(), "): ", several(fsm.Addresses(fresh), namedNew))
+		text = fsm.Phrase{no, " for ", len(fresh), " of ", len(to), " addresses (", w.searched(), "): ", several(fsm.Addresses(fresh), namedNew)}
 	}
-	return append([]Fact{answer}, lookalikes(fresh, paid)...)
+	// A compromised client can pay its own address a trifle first, which needs no approver.
+	unapproved := slices.DeleteFunc(slices.Clone(to), func(address string) bool {
+		return paid[address].WalletPayment == nil || paid[address].approved
+	})
+	switch {
+	case len(unapproved) == len(to):
+		text = append(text, ", only without approvers")
+	case len(unapproved) > 0:
+		text = append(text, "; paid only without approvers: ", several(fsm.Addresses(unapproved), namedNew))
+	}
+	if len(unapproved) > 0 && len(fresh) == 0 && w.partial {
+		text = append(text, " (", w.searched(), ")")
+	}
+	answer.write(text...)
+	return append([]Fact{answer}, lookalikes(to, paid)...)
 }
 
-// lookalikes warns of new addresses that a headline shows like a known one. Attackers make such addresses on purpose.
-func lookalikes(fresh []string, paid map[string]earlier) (all []Fact) {
-	known := map[string]string{}
-	for address := range paid {
+// lookalikes warns of destinations that a headline shows like another address that was paid. Attackers make such addresses on purpose.
+// A destination that was paid before is compared too, or a trifle sent to it would silence the warning.
+func lookalikes(to []string, paid map[string]earlier) (all []Fact) {
+	alike := map[string][]string{}
+	for _, address := range slices.Sorted(maps.Keys(paid)) {
 		short := strings.ToLower(Short(address))
-		known[short] = max(known[short], address)
+		alike[short] = append(alike[short], address)
 	}
-	for _, address := range fresh {
-		if other := known[strings.ToLower(Short(address))]; other != "" {
-			all = append(all, warning(Lookalike,
-				fsm.Address(address), " begins and ends like another address that was paid before, ", fsm.Address(other)))
+	for _, address := range to {
+		for _, other := range alike[strings.ToLower(Short(address))] {
+			if other != address {
+				all = append(all, warning(Lookalike,
+					fsm.Address(address), " begins and ends like another address that was paid before, ", fsm.Address(other)))
+			}
 		}
 	}
 	return all
