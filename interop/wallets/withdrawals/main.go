@@ -15,7 +15,8 @@
 // The chain executes at most one transaction for each nonce, so it is enough that a withdrawal is only ever broadcast with one nonce.
 //
 //  1. The nonce is stored before the cluster is asked to sign. If the answer is lost, the same request is repeated, and counts once.
-//  2. A signed transaction is stored before it is broadcast. From then on, the withdrawal keeps its nonce.
+//  2. A signed transaction is stored before it is broadcast. From then on, no refusal frees the withdrawal: it keeps its nonce, and is
+//     replaced only at that nonce.
 //  3. A withdrawal that must wait for approvers or for a limit has no signature, and gives its nonce to the next one.
 //  4. The cluster is told the withdrawal's id, and refuses it with a second nonce. That protects you if the database is lost, but only
 //     for as long as the cluster remembers the id, which is one period of the wallet's rules.
@@ -24,9 +25,9 @@
 //
 // # After a restore of the cluster
 //
-// A restored cluster may have forgotten the ids that it signed last. Before the wallet is released, stop the service and run it once with
-// -after-restore. That marks each withdrawal that has a stored transaction as signed, and exits. From then on the service only
-// broadcasts those bytes again, and does not raise their fees. Keep the current database: an older copy has forgotten the same ids.
+// A restored cluster may have forgotten the ids that it signed last, and its latest requests for approval. The service needs no step
+// for that: rule 2 does not depend on the cluster's memory, and a lost request is made again. Keep the current database, because an older
+// copy has forgotten the same ids.
 //
 // # What it leaves to you
 //
@@ -66,11 +67,15 @@ var (
 	bumpAfter  = flag.Uint64("bump-after", 5, "raise the fee of a transaction that is not mined after this many `blocks`")
 	maxFee     = flag.Uint64("max-fee", params.Ether/100, "the highest fee of a transaction in `wei`; at most the rules' fees.per_transaction")
 
-	afterRestore = flag.Bool("after-restore", false, "mark the withdrawals that have a stored transaction as signed, and exit")
+	afterRestore = flag.Bool("after-restore", false, "do nothing, and exit; the service needs no step after a restore")
 )
 
 func main() {
-	if flag.Parse(); *walletName == "" || *chainURL == "" || flag.NArg() > 0 {
+	if flag.Parse(); *afterRestore {
+		fmt.Println("The service needs no step after a restore. Keep its current database, and start it as usual.")
+		return
+	}
+	if *walletName == "" || *chainURL == "" || flag.NArg() > 0 {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -116,13 +121,6 @@ func run(ctx context.Context) error {
 		store: db, conclave: conclave, chain: chain, log: slog.Default(),
 		wallet: *walletName, from: common.HexToAddress(address), chainID: chainID,
 		bumpAfter: *bumpAfter, maxFee: new(big.Int).SetUint64(*maxFee),
-	}
-	if *afterRestore {
-		marked, err := s.markSigned()
-		if err == nil {
-			fmt.Printf("withdrawals marked as signed: %d\n", marked)
-		}
-		return err
 	}
 
 	if left, err := os.Lstat(*socketPath); err == nil && left.Mode().Type() == os.ModeSocket {

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/bbolt"
+
 	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/interop/rig"
 )
@@ -80,13 +82,19 @@ func TestTheProgramSurvivesAKill(t *testing.T) {
 func TestARestoreWithoutALogPaysOnce(t *testing.T) {
 	t.Parallel()
 	e := newExchange(t)
-	e.reopen("withdrawals.db")
+	e.order("saved-request", whale, ether(6))
+	e.check(e.round())
 	e.cluster.Run(t, "conclave backup save before.backup")
+	e.order("lost-request", whale, ether(7))
 	e.order("mined", customer, ether(1))
 	e.check(e.round())
 	e.chain.Commit()
 	e.muted = true
-	e.order("unsent", customer, ether(2))
+	e.tip = lowTip
+	e.order("underpriced", customer, ether(2))
+	e.check(e.round())
+	e.tip = minTip
+	e.order("behind", customer, ether(4))
 	e.check(e.round())
 	e.order("unstored", capped, ether(3))
 	e.loseSignature()
@@ -94,26 +102,40 @@ func TestARestoreWithoutALogPaysOnce(t *testing.T) {
 	if said := e.restore("before.backup"); !strings.Contains(said, "could be paid again") {
 		t.Errorf("the restore says: %s", said)
 	}
-	e.check(e.db.Close())
-	mark := e.program("-after-restore")
-	if code := must(mark.Wait(time.Minute)); code != 0 || !strings.Contains(mark.Output(), "marked as signed: 2") {
-		t.Fatalf("marking ends with the code %d: %s", code, mark.Output())
+	if step := e.program("-after-restore"); must(step.Wait(time.Minute)) != 0 || !strings.Contains(step.Output(), "needs no step") {
+		t.Fatalf("the former step says: %s", step.Output())
 	}
-	e.reopen("withdrawals.db")
+	e.markAsRelease07("underpriced")
+
+	e.muted = false
+	e.finalise() // a fee bump is due, and the held wallet refuses it
+	e.check(e.round())
+	if w := e.expect("underpriced", sent, "is held"); w.Terms.Nonce != 1 || len(w.Signed) != 1 {
+		t.Fatalf("after the refusal, it is %+v", w)
+	}
 	if shown := e.release(); !strings.Contains(shown, "could be paid again") {
 		t.Errorf("the approvers see: %s", shown)
 	}
 
-	e.finalise() // a fee bump would be due
-	e.muted = false
-	for _, id := range []string{"mined", "unsent", "unstored"} {
+	for _, id := range []string{"mined", "underpriced", "behind", "unstored"} {
 		e.finish(id, paid)
 	}
-	e.expectChain(3, balances{customer: 3, capped: 3})
-	history := e.cluster.Run(t, "conclave wallet history hot -o json")
-	if strings.Contains(history, `"mined"`) || strings.Contains(history, `"unsent"`) || !strings.Contains(history, `"unstored"`) {
-		t.Errorf("the restored cluster must have signed only the withdrawal without a stored transaction: %s", history)
+	e.expectChain(4, balances{customer: 7, capped: 3})
+	for _, id := range []string{"saved-request", "lost-request"} {
+		e.expect(id, queued, "needs 2 of")
+		e.approve(id)
+		e.finish(id, paid)
 	}
+	e.expectChain(6, balances{customer: 7, capped: 3, whale: 13})
+}
+
+// markAsRelease07 stores what -after-restore stored in release 0.7.
+func (e *exchange) markAsRelease07(id string) {
+	e.t.Helper()
+	e.check(e.db.Update(func(tx *bbolt.Tx) error {
+		all := tx.Bucket(allBucket)
+		return all.Put([]byte(id), append([]byte(`{"broadcast_only":true,`), all.Get([]byte(id))[1:]...))
+	}))
 }
 
 // restore replaces the cluster with one node that has only the backup. It returns what the restore says, with single blanks.

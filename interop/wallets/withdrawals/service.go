@@ -129,29 +129,6 @@ func (s *service) fail(w *withdrawal, why string) error {
 	return s.update(w, func(w *withdrawal) { w.State, w.Note = failed, why })
 }
 
-// markSigned is the step between a restore of the cluster and the release of the wallet. The cluster may have forgotten the ids that it
-// signed last, so only the database knows that these withdrawals are signed. It asks neither the cluster nor the chain, and can be
-// repeated. A withdrawal without a stored transaction was never broadcast, so it is safe to sign after the release.
-func (s *service) markSigned() (marked int, _ error) {
-	all, err := s.store.unfinished()
-	if err != nil {
-		return 0, err
-	}
-	for _, w := range all {
-		if len(w.Signed) == 0 {
-			continue
-		}
-		err := s.update(w, func(w *withdrawal) {
-			w.BroadcastOnly, w.Request, w.Note = true, "", "it was signed before a restore, and is only broadcast again"
-		})
-		if err != nil {
-			return marked, fmt.Errorf("withdrawal %s: %w", w.ID, err)
-		}
-		marked++
-	}
-	return marked, nil
-}
-
 // begin gives a queued withdrawal the next nonce and has it signed, unless it still has to wait.
 func (s *service) begin(ctx context.Context, w *withdrawal, head *types.Header) error {
 	if head.Number.Uint64() < w.RetryAt {
@@ -182,8 +159,8 @@ func (s *service) approval(ctx context.Context, w *withdrawal) (waiting bool, re
 		return false, "", nil
 	}
 	reply, err := s.conclave.GetRequest(ctx, &vaultpb.GetRequestRequest{Id: w.Request})
-	if errors.Is(err, kind.NotFound) {
-		return false, "the cluster no longer has request " + w.Request, nil
+	if errors.Is(err, kind.NotFound) { // a restore has lost it, so signing opens a new request
+		return false, "", nil
 	} else if err != nil {
 		return false, "", fmt.Errorf("reading request %s: %w", w.Request, err)
 	}
@@ -283,7 +260,7 @@ func (s *service) follow(ctx context.Context, w *withdrawal, head *types.Header)
 
 // bump signs the same payment with the same nonce and a higher fee. The cluster counts it once, and an earlier approval covers it.
 func (s *service) bump(ctx context.Context, w *withdrawal, head *types.Header) error {
-	if w.BroadcastOnly || head.Number.Uint64() < w.RetryAt {
+	if head.Number.Uint64() < w.RetryAt {
 		return nil
 	}
 	if waiting, refusal, err := s.approval(ctx, w); waiting || refusal != "" || err != nil {
@@ -296,7 +273,8 @@ func (s *service) bump(ctx context.Context, w *withdrawal, head *types.Header) e
 	if err == nil {
 		return nil
 	}
-	// A bump needs approvers if, for example, the rules have changed. Whatever they decide, the withdrawal keeps its nonce.
+	// No refusal frees a withdrawal that has a stored transaction, because the chain may still execute it. A restored cluster may have
+	// forgotten the id, so its refusal need not even say that the withdrawal was signed.
 	return s.update(w, func(w *withdrawal) {
 		w.RetryAt, w.Request = head.Number.Uint64()+s.bumpAfter, kind.Metadata(err)[kind.MetaRequest]
 		w.Note = "the fee was not raised: " + err.Error()

@@ -41,9 +41,6 @@ type withdrawal struct {
 	Terms  terms                `json:"terms,omitzero"`   // of the latest transaction
 	Signed []*types.Transaction `json:"signed,omitempty"` // all have the same nonce; the last has the highest fee
 	Mined  common.Hash          `json:"mined,omitzero"`
-
-	// BroadcastOnly means that it was signed before the cluster was restored. The cluster is never asked to sign it again.
-	BroadcastOnly bool `json:"broadcast_only,omitempty"`
 }
 
 // terms are the parts of a transaction that the service chooses. Prices are in wei for each unit of gas.

@@ -413,7 +413,8 @@ func TestARescuePromisesOnlyWhatItCanMove(t *testing.T) {
 func TestAReleaseAfterARestoreWarnsOfForgottenWithdrawals(t *testing.T) {
 	release := fsm.ReleaseWallet{Name: "hot"}
 	held := reported(t, release, &vaultpb.ChangeRequest{Why: fsm.WhyWalletHeld})
-	has(t, lines(held.Reported), "! withdrawals: the ids that were signed last may be forgotten", "only broadcasts those bytes again")
+	has(t, lines(held.Reported), "! withdrawals: the ids that were signed last may be forgotten", "no refusal frees a withdrawal",
+		"current database", "must mark")
 	stopped := reported(t, release, &vaultpb.ChangeRequest{Why: "wallet hot is stopped after too many refusals"})
 	if len(stopped.Reported) != 1 {
 		t.Errorf("the release of a stopped wallet says: %s", lines(stopped.Reported))

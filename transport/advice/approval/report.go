@@ -35,9 +35,10 @@ func (b *Brief) report(r *vaultpb.ChangeRequest, terms []fsm.Term, now time.Time
 		if strings.HasPrefix(why, fsm.WhyWalletHeld) { // a wallet that has only stopped has forgotten nothing
 			b.Reported = append(b.Reported,
 				warning("withdrawals", "the ids that were signed last may be forgotten, and could be paid again; a restore without a later "+
-					"log forgets all since its backup, which is up to an hour with automatic backups"),
-				fact("check first", "the application has marked each withdrawal that has a stored transaction as signed, and only "+
-					"broadcasts those bytes again"))
+					"log forgets all since its backup, which is up to an hour with automatic backups, and a recovery forgets all that "+
+					"were signed while the survivor was absent"),
+				fact("check first", "the application has its current database, and no refusal frees a withdrawal that has a stored "+
+					"transaction; an application without that rule must mark those withdrawals as signed"))
 		}
 	case fsm.ChangeKey:
 		if c.Action == fsm.ActionDestroy && b.open {

@@ -48,9 +48,11 @@ func unusable(w io.Writer, e recovery.Unusable) {
 		"Read why (conclave log list --action key.hold), and release each one: conclave key release NAME")
 	listKeys(w, e.Wallets, "these wallets sign nothing until their approvers release them",
 		"Withdrawal ids that were signed in the lost entries are forgotten, and could be paid again. After a restore without a later "+
-			"log, those are all ids since the backup or its increment: up to an hour with automatic backups.\n"+
-			"Before the release, have the application mark each withdrawal that has a stored transaction as signed, and only "+
-			"broadcast those bytes again (conclave help wallets).\n"+
+			"log, those are all ids since the backup or its increment: up to an hour with automatic backups. After a recovery, they "+
+			"are all ids of the survivor's whole absence.\n"+
+			"Keep the application's current database. Before the release, check that it follows this rule: no refusal frees a withdrawal "+
+			"that has a stored transaction. An application without that rule must mark those withdrawals as signed, and only broadcast "+
+			"their bytes again (conclave help wallet-clients).\n"+
 			"Compare each one's history with the chain, and run: conclave wallet release NAME")
 	listKeys(w, e.Outdated, "these login providers and external CAs admit nobody, because they were changed after the backup",
 		"Set each one again from your own records: conclave provider add, or conclave client-cert trust")

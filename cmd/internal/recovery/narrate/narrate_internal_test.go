@@ -22,7 +22,9 @@ func TestHeldWalletsWarnOfForgottenWithdrawals(t *testing.T) {
 		var out strings.Builder
 		To(&out)(recovery.Unusable{Named: []fsm.KeyName{"other"}, Wallets: wallets})
 		text := strings.Join(strings.Fields(out.String()), " ")
-		for _, want := range []string{"could be paid again", "up to an hour", "only broadcast those bytes again"} {
+		for _, want := range []string{
+			"could be paid again", "up to an hour", "whole absence", "current database", "no refusal frees", "must mark",
+		} {
 			if strings.Contains(text, want) != (wallets != nil) {
 				t.Errorf("with the wallets %v, looking for %q: %s", wallets, want, &out)
 			}
