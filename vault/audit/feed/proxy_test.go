@@ -64,6 +64,8 @@ func TestAWebhookUsesItsProxy(t *testing.T) {
 	fails("password in proxy_file; the webhook's setting proxy sends it through " + address)
 
 	s.Proxy = ""
+	s.ProxyFile = filepath.Join(t.TempDir(), "ada:secret-a@"+address) // the proxy itself, where its file belongs
+	fails("proxy_file: the file that it names cannot be opened")
 	s.ProxyFile = filepath.Join(t.TempDir(), "proxy")
 	fails("proxy_file: ")
 	for text, want := range map[string]string{

@@ -27,7 +27,11 @@ func Warnings(path string) (all []string) {
 	}
 	for _, p := range c.paths() {
 		if shellSyntax.MatchString(*p) {
-			all = append(all, fmt.Sprintf("the path %.200q is read as it is written: ~ and variables are not expanded", *p))
+			shown := *p
+			if at := strings.LastIndexByte(shown, '@'); at >= 0 { // it may be a proxy with its password, in the place of a file
+				shown = "…" + shown[at:]
+			}
+			all = append(all, fmt.Sprintf("the path %.200q is read as it is written: ~ and variables are not expanded", shown))
 		}
 	}
 	top, _ := yamlfile.Parse(text) // Decode has parsed it

@@ -28,6 +28,8 @@ func TestMisreadSettingsWarnAndStillLoad(t *testing.T) {
 		"archive: {directory: a, keep: 0s}":            "archive.keep: 0s selects the default",
 		"archive: {directory: a, keep: 180d}":          "",
 		"files: [{name: f, directory: d, keep: 0}]":    "files.keep: 0 selects the default",
+
+		"webhooks: [{name: a, url_file: u, proxy_file: 'a:$ecret@h:3128'}]": `"…@h:3128"`,
 	} {
 		path := write(t, "node.yaml", minimal+text+"\n", 0o600)
 		if got := strings.Join(config.Warnings(path), "\n"); !strings.Contains(got, want) || (got == "") != (want == "") {

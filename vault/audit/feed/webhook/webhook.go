@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
@@ -141,6 +142,10 @@ func (s *Sink) Close() {
 // readLine returns the secret in a file, without the space around it.
 func readLine(ctx context.Context, file string) (string, error) {
 	b, err := stall.Read(ctx, file, func(path string) ([]byte, error) { return wholefile.ReadPrivate(path, maxSecret) })
+	if failed, is := errors.AsType[*fs.PathError](err); is && !errors.Is(err, fs.ErrPermission) {
+		// The setting may hold the secret itself instead of a file's name, so the error must not repeat it.
+		return "", fmt.Errorf("the file that it names cannot be opened: %w", failed.Err)
+	}
 	return strings.TrimSpace(string(textfile.Unmarked(b))), err
 }
 
