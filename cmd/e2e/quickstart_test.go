@@ -78,6 +78,7 @@ func TestQuickStart(t *testing.T) {
 	reader := caller{env: map[string]string{}, dir: t.TempDir()}
 	reader.bash(t, "{\n"+script+"\n} >output\ngrep -x 'Verified OK' output\ngrep -x hello output")
 	reader.bash(t, `grep -E '"signature": ?"[A-Za-z0-9+/]{80}' output`)
+	reader.bash(t, `grep -E '"signature": ?"vault:v1:' output`)
 
 	readme, err := os.ReadFile("../../README.md")
 	if err != nil {

@@ -290,7 +290,7 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	i := slices.IndexFunc(routes, func(r route) bool { return r.method == method })
 	switch {
 	case routes == nil:
-		fail(w, http.StatusNotFound, textOf(errNoPath))
+		fail(w, http.StatusNotFound, textOf(unknownPathError(q.path)))
 		return
 	case i < 0:
 		var methods []string
@@ -347,6 +347,9 @@ func (r *request) answer(ctx context.Context, found route) (any, error) {
 		}
 	}
 	if found.method == put {
+		if err := r.checkFolderInName(found.pattern); err != nil {
+			return nil, err
+		}
 		if err := r.checkEngine(found.pattern); err != nil {
 			return nil, err
 		}
