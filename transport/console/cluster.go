@@ -176,14 +176,17 @@ func serving(s *vaultpb.StatusReply) (n int) {
 	return n
 }
 
-// everyNodeHas asks once for each page, and briefly. It reports false if the status cannot be read.
-func (v *visit) everyNodeHas(f since.Feature) bool {
+// everyNodeHas reports false if the status cannot be read.
+func (v *visit) everyNodeHas(f since.Feature) bool { return f.Everywhere(v.briefStatus()) }
+
+// briefStatus asks once for each page, and briefly. The status is empty if it cannot be read.
+func (v *visit) briefStatus() *vaultpb.StatusReply {
 	if v.releases == nil {
 		ctx, cancel := context.WithTimeout(v.ctx(), glance)
 		defer cancel()
 		v.releases = cmp.Or(since.Status(ctx, v), &vaultpb.StatusReply{})
 	}
-	return f.Everywhere(v.releases)
+	return v.releases
 }
 
 // halted reports whether no node uses keys. It is a remark, and does not wait for a node that is gone.

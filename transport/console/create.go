@@ -19,7 +19,7 @@ import (
 type createView struct {
 	Name, Algorithm, Class, Days, Description, Users, Labels string
 
-	Classes   []*vaultpb.Class
+	Classes   []classChoice
 	RequestID string
 	Denied    bool // the last attempt was, perhaps for want of a second factor
 }
@@ -47,18 +47,18 @@ func (createView) Algorithms() (all []choiceGroup) {
 func createPage(v *visit) error { return v.showCreate(nil) }
 
 func (v *visit) showCreate(problem error) error {
-	view := createView{Name: v.folder(), Algorithm: string(hsm.AES256GCM), Class: fsm.ClassStandard}
+	view := createView{Name: v.folder(), Algorithm: string(hsm.AES256GCM)}
 	if v.r.Method == http.MethodPost { // a link must not choose who can use the key
 		view = createView{
 			Name: v.get("name"), Algorithm: v.get("algorithm"), Class: v.get("class"), Days: v.get("days"),
 			Description: v.get("description"), Users: v.get("users"), Labels: v.get("labels"), Denied: kind.Of(problem) == kind.Denied,
 		}
 	}
-	classes, err := v.ListClasses(v.ctx(), &vaultpb.ListClassesRequest{})
+	classes, err := v.classChoices()
 	if err != nil {
 		return err
 	}
-	view.Classes, view.RequestID = classes.GetItems(), newRequestID()
+	view.Classes, view.Class, view.RequestID = classes, cmp.Or(view.Class, preselectedClass(classes)), newRequestID()
 	return v.render("create", frame{Title: "Create a key", Section: "keys", Trail: trail("")}.with(problem), view)
 }
 

@@ -69,6 +69,7 @@ type keysView struct {
 	Unsorted                 bool                         // the node has ignored Sort
 	After, Next              string                       // page tokens
 	Problem                  string                       // with the search
+	SeesAll                  bool                         // known only if nothing fits
 }
 
 // search reads the box: NAME=VALUE is a label, ^TEXT the beginning of a name, any other word a part of it.
@@ -112,6 +113,9 @@ func keysPage(v *visit) error {
 	}
 	if view.Issuers, err = v.issuersHealth(view.Keys); err != nil {
 		return err
+	}
+	if len(view.Keys)+len(view.Versions) == 0 {
+		view.SeesAll = v.seesAllKeys()
 	}
 	view.Rows = v.dated(view.Keys...)
 	f := frame{Title: "Keys", Section: "keys"}

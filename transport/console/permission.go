@@ -47,5 +47,11 @@ func (v *visit) askPermission(action fsm.Action, path string) (permission, error
 	return p, err
 }
 
+// seesAllKeys chooses the words for an empty list, so an error counts as no.
+func (v *visit) seesAllKeys() bool {
+	may, err := v.may(string(fsm.ReadKey), string(fsm.Everything))
+	return may && err == nil
+}
+
 // Offered reports whether a page links to the form.
 func (p permission) Offered() bool { return p.Refused == "" || p.Factor }

@@ -76,6 +76,7 @@ type timeline struct {
 	Lanes       []lane
 	First, Last time.Time
 	Planned     bool
+	Now         string   // the position of the present
 	States      []string // for the legend
 }
 
@@ -86,8 +87,15 @@ type lane struct {
 
 type stretch struct{ State, X, Width, Title string }
 
-// pastWidth is where the present is, as in console.css. Past and future have a scale each, or a date in ten years would hide the past.
-const pastWidth = 70.0
+// presentAt returns the position of the present. Past and future share one scale, except that each gets a least width. A date in ten
+// years would otherwise hide the past.
+func presentAt(past, future time.Duration) float64 {
+	const leastWidth = 12.0
+	if future == 0 {
+		return 100
+	}
+	return min(max(100*past.Seconds()/(past.Seconds()+future.Seconds()), leastWidth), 100-leastWidth)
+}
 
 // Timeline draws the versions of the table, each up to its next date.
 func (k keyView) Timeline() timeline {
@@ -101,6 +109,8 @@ func (k keyView) Timeline() timeline {
 			t.Last, t.Planned = r.Plans[0].At.AsTime(), true
 		}
 	}
+	pastWidth := presentAt(now.Sub(t.First), t.Last.Sub(now))
+	t.Now = fmt.Sprintf("%.2f%%", pastWidth)
 	past := func(at time.Time) float64 {
 		return pastWidth * min(1, float64(at.Sub(t.First))/float64(now.Sub(t.First)))
 	}
@@ -108,6 +118,7 @@ func (k keyView) Timeline() timeline {
 		l, phases := lane{Version: r.GetVersion()}, append(r.drawnPhases(), phase{since: now})
 		draw := func(state string, from, to float64, title string) {
 			const least = 0.6 // so that a short phase is visible
+			from = min(from, 100-least)
 			l.Stretches = append(l.Stretches, stretch{state, fmt.Sprintf("%.2f%%", from), fmt.Sprintf("%.2f%%", max(least, to-from)), title})
 			if !slices.Contains(t.States, state) {
 				t.States = append(t.States, state)

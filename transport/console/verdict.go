@@ -34,7 +34,7 @@ func (c clusterView) Verdict() verdict {
 	case !c.SeesAllEvents:
 		return verdict{"plain", "The cluster is serving. There may be alerts that you may not see."}
 	}
-	return verdict{"good", "All is well, as far as you may see."}
+	return verdict{"good", "All is well."}
 }
 
 func unhealthy(n *vaultpb.NodeStatus) bool {

@@ -13,7 +13,13 @@ func walletsPage(v *visit) error {
 	if err != nil {
 		return err
 	}
-	return v.render("wallets", frame{Title: "Wallets", Section: "wallets", Live: true}, page)
+	view := walletsView{page, len(page.GetItems()) == 0 && v.seesAllKeys()}
+	return v.render("wallets", frame{Title: "Wallets", Section: "wallets", Live: true}, view)
+}
+
+type walletsView struct {
+	*vaultpb.ListWalletsReply
+	SeesAll bool // known only if there is no wallet
 }
 
 type walletView struct {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/protection"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -123,7 +124,7 @@ func unlimitedKeys(ctx context.Context, c *client.Client) (names []string, _ err
 	}
 	next := func(q *vaultpb.ListKeysRequest, token string) { q.PageToken = token }
 	for _, class := range classes.GetItems() {
-		if class.GetKeys() == 0 || class.GetOriginatorPeriod().AsDuration() > 0 || class.GetAutoDestroy().AsDuration() > 0 {
+		if class.GetKeys() == 0 || advice.EndsVersions(class) {
 			continue
 		}
 		query := &vaultpb.ListKeysRequest{
@@ -146,10 +147,9 @@ func unlimitedKeys(ctx context.Context, c *client.Client) (names []string, _ err
 	return names, nil
 }
 
-// keptPinned reports whether someone has chosen that a signing key keeps its key pair. A built-in class shows no such choice.
+// keptPinned reports whether someone has chosen that a signing key keeps its key pair.
 func keptPinned(k *vaultpb.Key, class *vaultpb.Class) bool {
-	rotates := class.GetRotateEvery().AsDuration() > 0 || class.GetPublishBefore().AsDuration() > 0 || k.GetRotateEvery().AsDuration() > 0
-	return fsm.Signs(k.GetAlgorithm()) && !class.GetBuiltIn() && !rotates
+	return fsm.Signs(k.GetAlgorithm()) && advice.MayPin(class) && k.GetRotateEvery().AsDuration() == 0
 }
 
 // holders returns the nodes that hold the master key when they are unsealed.
