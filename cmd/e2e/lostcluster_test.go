@@ -249,7 +249,11 @@ func (c *ownCluster) rehearses(t *testing.T) {
 		Opened int   `json:"versions_opened"`
 		Failed []any `json:"failed"`
 	}
-	c.admin.document(t, &done, book.Args("restore", here...)...)
+	rehearsal := c.admin.ok(t, append(book.Args("restore", here...), "-o", "json")...)
+	rehearsal.decode(t, &done)
+	if said := strings.Split(strings.TrimSpace(rehearsal.errors), "\n"); !strings.HasPrefix(said[len(said)-1], "The rehearsal succeeded") {
+		t.Errorf("the rehearsal does not end with its result:\n%s", rehearsal.errors)
+	}
 	if done.Keys < 4 || done.Opened < done.Keys || len(done.Failed) != 0 {
 		t.Errorf("a rehearsal: %+v", done)
 	}

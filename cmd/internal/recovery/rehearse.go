@@ -32,7 +32,12 @@ type Rehearsed struct {
 	Seconds      float64     `json:"seconds"`
 	// Inconsistent is nil if every threshold of custodians can open the backup.
 	Inconsistent *InconsistentShares `json:"inconsistent,omitempty"`
+
+	hasUsersKey bool
 }
+
+// ProvesKeys reports whether the backup has key material other than the cluster's own. A backup of the first day has none.
+func (done Rehearsed) ProvesKeys() bool { return done.hasUsersKey }
 
 // FailedKey is a key version that did not open.
 type FailedKey struct {
@@ -112,9 +117,22 @@ func (r *Restoration) Rehearse(ctx context.Context, files []string) (done Rehear
 		done.Events++
 	}
 	err = r.tryKeys(ctx, state, master, &done)
-	done.Inconsistent = r.inconsistent
+	done.Inconsistent, done.hasUsersKey = r.inconsistent, hasUsersKey(state)
 	done.Seconds = time.Since(began).Seconds()
 	return done, err
+}
+
+func hasUsersKey(state *fsm.State) bool {
+	const atOnce = 100
+	hasMaterial := func(v fsm.KeyVersion) bool { return len(v.Blob) > 0 }
+	for keys := state.Keys("", "", atOnce); len(keys) > 0; keys = state.Keys("", keys[len(keys)-1].Name, atOnce) {
+		for _, k := range keys {
+			if !k.Name.Own() && slices.ContainsFunc(k.Versions, hasMaterial) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // tellEvery is how often long work says how far it is.

@@ -145,6 +145,9 @@ be wrong, so prefer another node's backup. The custodians are told before they a
 				if done, err = r.Rehearse(cmd.Context(), answers); err == nil {
 					err = errors.Join(env.Print(done), done.Err())
 				}
+				if err == nil {
+					narrate.Rehearsed(stderr, done)
+				}
 			default:
 				var begun *recovery.Begun
 				if begun, err = r.Restore(cmd.Context(), answers); err == nil {

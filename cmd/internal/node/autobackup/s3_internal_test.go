@@ -1,6 +1,7 @@
 package autobackup
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -79,13 +81,24 @@ func TestBackupsToS3(t *testing.T) {
 	if trouble := r.Status().Error; trouble != "" {
 		t.Fatal(trouble)
 	}
-	fetch := exec.CommandContext(t.Context(), "aws", append(manualtest.Split(page.Line()), endpoint)...)
-	fetch.Env = environment
-	fetch.Dir = dir
-	if out, err := fetch.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	args := append(manualtest.Split(page.Line()), endpoint)
+	fetch := func() {
+		aws := exec.CommandContext(t.Context(), "aws", args...)
+		aws.Env, aws.Dir = environment, dir
+		if out, err := aws.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
 	}
+	fetch()
 	path := filepath.Join(dir, "collected", "n1", r.last.Name)
+	// An earlier fetch has left an older increment of the same size.
+	fetched, err := os.ReadFile(Increment(path))
+	earlier := time.Date(2019, 1, 1, 0, 0, 0, 0, time.UTC)
+	err = errors.Join(err, os.WriteFile(Increment(path), make([]byte, len(fetched)), 0o600), os.Chtimes(Increment(path), earlier, earlier))
+	if err != nil {
+		t.Fatal(err)
+	}
+	fetch()
 	increment := manifest(t, Increment(path))
 	if err := increment.Continues(manifest(t, path)); err != nil || increment.Index < changed {
 		t.Errorf("the increment ends at %d, and the last change is at %d: %v", increment.Index, changed, err)
