@@ -66,6 +66,23 @@ grants:
     actions: [sign, verify, encrypt, decrypt, rewrap]
     path: payments
 
+# An administrator can use every key alone, without a grant or an approval.
+# To keep an administrator's own credential from using keys, remove the "# "
+# from the lines below, and have one entry for each administrator.
+# For what that costs, see: conclave help production
+#
+# denies:
+#   - who: administrator/admin
+#     actions: [decrypt, datakey, sign, mac, derive, decapsulate, kmip-get,
+#       kmip-decrypt, issue, set-networks, encrypt, rewrap, verify-mac,
+#       kmip-encrypt]
+#     path: "*"
+#   - who: administrator/ben
+#     actions: [decrypt, datakey, sign, mac, derive, decapsulate, kmip-get,
+#       kmip-decrypt, issue, set-networks, encrypt, rewrap, verify-mac,
+#       kmip-encrypt]
+#     path: "*"
+
 keys:
   - {name: payments/eu, algorithm: ecdsa-p256, class: signing}
   - {name: payments/cards, algorithm: aes-256-gcm, class: stored}

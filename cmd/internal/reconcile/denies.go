@@ -19,6 +19,16 @@ func (p *Plan) WaitingDenies() (all []string) {
 	return all
 }
 
+// AddedDenies returns the IDs of the deny rules that the plan has added.
+func (p *Plan) AddedDenies() (ids []string) {
+	for _, c := range p.changes {
+		if c.Kind == ofDeny && c.denies != "" && c.Result == keybatch.Done {
+			ids = append(ids, c.Name)
+		}
+	}
+	return ids
+}
+
 // ApplyOnlyDenies makes the waiting denies of a plan that InUse stops. It always returns an error, because the rest of the
 // file is not applied.
 func (p *Plan) ApplyOnlyDenies(ctx context.Context) error {

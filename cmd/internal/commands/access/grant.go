@@ -125,14 +125,17 @@ func changeGrants(ctx context.Context, e *cli.Env, c *client.Client, req *vaultp
 	if len(req.GetRemove()) > 0 || slices.ContainsFunc(req.GetAdd(), (*vaultpb.Grant).GetDeny) {
 		e.Say("in force on every node")
 	}
+	var denies []string
 	for _, g := range reply.GetItems() {
 		if g.GetOrphaned() != "" {
 			e.Say("warning: %s", g.GetOrphaned())
 		}
 		if g.GetDeny() {
 			impact.Reach{Env: e, Client: c}.Deny(ctx, g)
+			denies = append(denies, g.GetId())
 		}
 	}
+	impact.Reach{Env: e, Client: c}.StoppedRenewals(ctx, denies)
 	if len(reply.GetItems()) == 0 && !e.Structured() {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/keys"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/cmd/internal/reconcile"
@@ -128,6 +129,7 @@ func (a *applier) run(ctx context.Context, c *client.Client) error {
 			err = p.Apply(ctx)
 		}
 	}
+	impact.Reach{Env: e, Client: c}.StoppedRenewals(ctx, p.AddedDenies())
 	if e.Structured() {
 		report := p.Report()
 		report.NotCompared = omitted
