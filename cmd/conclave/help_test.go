@@ -36,15 +36,16 @@ func TestHelpSearchesTheManual(t *testing.T) {
 		{"how do I add a node?", "conclave join", 2},
 		{"backup schedules", "backup", 2},           // begins with a group
 		{"tokens expiring", "token", 2},             // begins with a topic
-		{"unseal after a restart", "custodians", 0}, // begins with a command, whose help is shown
-		{"repair/full-disks", "disk", 2},            // no such heading
+		{"unseal after a restart", "custodians", 0}, // begins with a command
+		{"migrate from vault", "Migrate a transit key", 0},
+		{"repair/full-disks", "disk", 2}, // no such heading
 	} {
 		got := ask(t, nil, "help "+c.words)
-		if got.code != c.code || (got.stdout == "") != (c.code == 2) {
+		if got.code != c.code || got.stderr != "" || strings.Contains(got.stdout, "Usage:") {
 			t.Errorf("conclave help %s: %+v", c.words, got)
 		}
 		var sections string
-		for _, found := range result.FindAllStringSubmatch(got.stderr, -1) {
+		for _, found := range result.FindAllStringSubmatch(got.stdout, -1) {
 			opened := ask(t, nil, found[1])
 			if opened.code != 0 || opened.stderr != "" {
 				t.Errorf("conclave %s: %+v", found[1], opened)
@@ -52,11 +53,11 @@ func TestHelpSearchesTheManual(t *testing.T) {
 			sections += opened.stdout
 		}
 		if !strings.Contains(sections, c.finds) {
-			t.Errorf("no result for %q mentions %q:\n%s", c.words, c.finds, got.stderr)
+			t.Errorf("no result for %q mentions %q:\n%s", c.words, c.finds, got.stdout)
 		}
 	}
 	for _, words := range []string{"xyzzy", "?", "/", "\x1b\xff"} {
-		if got := ask(t, nil, "help "+words); got.code != 2 || !strings.HasSuffix(got.stderr, "conclave help topics\n") {
+		if got := ask(t, nil, "help "+words); got.code != 2 || got.stdout != "" || !strings.HasSuffix(got.stderr, "conclave help topics\n") {
 			t.Errorf("conclave help %q: %+v", words, got)
 		}
 	}

@@ -253,7 +253,7 @@ func TestHelpShowsThePageAndTheFlagShowsTheCommand(t *testing.T) {
 		}
 	}
 	for word, want := range map[string]string{"first-clustr": "first-cluster", "quorum": "quorum-lost", "all-is-lots": "cluster-lost"} {
-		if got := ask(t, nil, "help "+word); got.code != 2 || !strings.Contains(got.stderr, "try: conclave help "+want) {
+		if got := ask(t, nil, "help "+word); got.code != 2 || !strings.Contains(got.stdout+got.stderr, " conclave help "+want) {
 			t.Errorf("conclave help %s: %+v", word, got)
 		}
 	}

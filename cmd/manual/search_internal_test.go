@@ -56,6 +56,9 @@ func TestCommonQuestionsFindTheirSections(t *testing.T) {
 		"proxy":                       "proxies",
 		"does IPv6 work":              "ipv6",
 		"renew tls certificate":       "questions/how-do-i-renew-a-tls-certificate",
+
+		"grant that requires an encryption context": "questions/can-a-grant-require-an-encryption-context",
+		"company TLS certificate on the API":        "questions/can-the-api-use-my-companys-own-tls-certificate",
 	} {
 		found := Search(query, 3)
 		if !slices.ContainsFunc(found, func(m Match) bool { return m.Name == want }) {

@@ -18,9 +18,16 @@ const MaxPassphrase = 4 << 10
 // ErrTooLarge is returned for a file above its size limit.
 var ErrTooLarge = errors.New("too large")
 
+// Opener opens a file for reading, as os.Open does. Its methods are the functions of the same names, for a caller who restricts which
+// files are opened.
+type Opener func(path string) (*os.File, error)
+
 // Read returns the bytes of a file or pipe. It refuses more than limit bytes without reading the rest.
-func Read(path string, limit int) ([]byte, error) {
-	f, err := os.Open(path)
+func Read(path string, limit int) ([]byte, error) { return Opener(os.Open).Read(path, limit) }
+
+// Read is the function Read with this opener.
+func (open Opener) Read(path string, limit int) ([]byte, error) {
+	f, err := open(path)
 	if err != nil {
 		return nil, err
 	}
@@ -42,9 +49,14 @@ func Read(path string, limit int) ([]byte, error) {
 // ReadKeyPair reads a certificate and its private key, as KeyPair does. Both paths may name one PKCS #12 file. passphrasePath names a file
 // with the passphrase, and is empty if there is none.
 func ReadKeyPair(certPath, keyPath, passphrasePath string) (tls.Certificate, error) {
+	return Opener(os.Open).ReadKeyPair(certPath, keyPath, passphrasePath)
+}
+
+// ReadKeyPair is the function ReadKeyPair with this opener.
+func (open Opener) ReadKeyPair(certPath, keyPath, passphrasePath string) (tls.Certificate, error) {
 	var passphrase Passphrase
 	if passphrasePath != "" {
-		file, err := Read(passphrasePath, MaxPassphrase)
+		file, err := open.Read(passphrasePath, MaxPassphrase)
 		if err != nil {
 			return tls.Certificate{}, fmt.Errorf("the passphrase: %w", err)
 		}
@@ -52,12 +64,12 @@ func ReadKeyPair(certPath, keyPath, passphrasePath string) (tls.Certificate, err
 		defer clear(secret)
 		passphrase = func() ([]byte, error) { return bytes.Clone(secret), nil }
 	}
-	cert, err := readUnpacked(certPath, passphrase)
+	cert, err := open.readUnpacked(certPath, passphrase)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
 	defer clear(cert)
-	key, err := readUnpacked(keyPath, passphrase)
+	key, err := open.readUnpacked(keyPath, passphrase)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
@@ -65,8 +77,8 @@ func ReadKeyPair(certPath, keyPath, passphrasePath string) (tls.Certificate, err
 	return KeyPair(cert, key)
 }
 
-func readUnpacked(path string, passphrase Passphrase) ([]byte, error) {
-	file, err := Read(path, MaxPEM)
+func (open Opener) readUnpacked(path string, passphrase Passphrase) ([]byte, error) {
+	file, err := open.Read(path, MaxPEM)
 	if err != nil {
 		return nil, err
 	}
@@ -79,8 +91,11 @@ func readUnpacked(path string, passphrase Passphrase) ([]byte, error) {
 }
 
 // ReadPEM reads a file of certificates or keys of at most MaxPEM bytes, and returns it as CleanPEM does.
-func ReadPEM(path string) ([]byte, error) {
-	file, err := Read(path, MaxPEM)
+func ReadPEM(path string) ([]byte, error) { return Opener(os.Open).ReadPEM(path) }
+
+// ReadPEM is the function ReadPEM with this opener.
+func (open Opener) ReadPEM(path string) ([]byte, error) {
+	file, err := open.Read(path, MaxPEM)
 	if err != nil {
 		return nil, err
 	}

@@ -15,16 +15,22 @@ var ErrSpecial = errors.New("it is a pipe, a socket or a device, and not a regul
 // OpenStored is os.Open for a file that was found in a directory, or whose name the program chose. It returns ErrSpecial for
 // anything but a regular file or a directory, because a pipe waits for a writer and a device may never end.
 func OpenStored(path string) (*os.File, error) {
-	special := func(info fs.FileInfo) bool { return !IsFile(info) && !info.IsDir() }
-	if info, err := os.Stat(path); err == nil && special(info) { // merely opening a device can have effects
+	if info, err := os.Stat(path); err == nil && isSpecial(info) { // merely opening a device can have effects
 		return nil, fmt.Errorf("%s: %w", path, ErrSpecial)
 	}
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // the name may have been replaced meanwhile
 	if err != nil {
 		return nil, err
 	}
+	return refuseSpecial(f, path)
+}
+
+func isSpecial(info fs.FileInfo) bool { return !IsFile(info) && !info.IsDir() }
+
+// refuseSpecial returns f, or closes it and returns an error.
+func refuseSpecial(f *os.File, path string) (*os.File, error) {
 	info, err := f.Stat()
-	if err == nil && special(info) {
+	if err == nil && isSpecial(info) {
 		err = fmt.Errorf("%s: %w", path, ErrSpecial)
 	}
 	if err != nil {

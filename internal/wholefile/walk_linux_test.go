@@ -74,6 +74,7 @@ func TestRootFollowsNoLinkOutOfAnotherUsersFolder(t *testing.T) {
 			"Create": wholefile.Create(path, nil, 0o644), "Replace": wholefile.Replace(path, nil), "Publish": wholefile.Publish(path, nil),
 			"Update": wholefile.Update(path, nil), "Writable": wholefile.Writable(path), "Remove": wholefile.Remove(path),
 			"Rename": wholefile.Rename("app/draft", path), "Copy": wholefile.Copy("app/copy", path),
+			"OpenGuarded": tryOpen(wholefile.OpenGuarded, path), "OpenGuardedStored": tryOpen(wholefile.OpenGuardedStored, path),
 		} {
 			if !errors.Is(err, wholefile.ErrForeignLink) {
 				t.Errorf("%s(%s): %v", name, path, err)
@@ -94,13 +95,33 @@ func TestRootFollowsNoLinkOutOfAnotherUsersFolder(t *testing.T) {
 	}
 }
 
+func tryOpen(open func(string) (*os.File, error), path string) error {
+	f, err := open(path)
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+func TestAnotherUserCannotMakeRootWaitAtAPipe(t *testing.T) {
+	rootAndApp(t)
+	must(t, syscall.Mkfifo("app/pipe", 0o600), os.Symlink("../etc/file", "app/ca.crt"), tryOpen(wholefile.OpenPublic, "app/ca.crt"))
+	for name, open := range map[string]func(string) (*os.File, error){
+		"OpenGuarded": wholefile.OpenGuarded, "OpenGuardedStored": wholefile.OpenGuardedStored, "OpenPublic": wholefile.OpenPublic,
+	} {
+		if err := tryOpen(open, "app/pipe"); !errors.Is(err, wholefile.ErrSpecial) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 func TestRootWritesInAnotherUsersFolder(t *testing.T) {
 	dir := rootAndApp(t)
 	must(t, wholefile.MkdirAll("app/v1/", 0o700), os.WriteFile("app/v1/key", nil, 0o600), os.Chmod("app/v1/key", 0o640),
 		os.Chown("app/v1", appUser, appUser), os.Chown("app/v1/key", appUser, appUser), os.Symlink("v1/key", "app/relative"),
 		os.Symlink(dir+"/app/v1/key", "app/absolute"), os.Symlink("v1", "app/current"), os.Symlink("../etc/file", "app/copy"))
 	for _, path := range []string{"app/v1/key", "app/relative", "app/absolute", "app/current/key", dir + "/app/absolute"} {
-		must(t, wholefile.Update(path, []byte(path)), wholefile.Copy("app/copy", path))
+		must(t, wholefile.Update(path, []byte(path)), wholefile.Copy("app/copy", path), tryOpen(wholefile.OpenGuarded, path))
 		wantFile(t, "app/v1/key", path, appUser, 0o640)
 		wantFile(t, "app/copy", path, appUser, 0o640)
 	}

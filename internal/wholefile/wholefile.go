@@ -8,6 +8,7 @@
 //
 // Root does not write where another user points. In a folder that another user can write, it follows no link that leads out of that
 // folder (ErrForeignLink), and it keeps the folder open, so that a link that appears later changes nothing. See walk_unix.go.
+// OpenGuarded applies the same rule to the credentials that root reads in order to renew them.
 //
 // On Windows a mode without bits for others becomes an access list that names only the user; any other file inherits that of its folder.
 package wholefile
@@ -345,7 +346,21 @@ func ReadPrivate(path string, limit int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
+	return readPrivate(f, path, limit)
+}
+
+// ReadPrivateGuarded is ReadPrivate with the check of OpenGuardedStored.
+func ReadPrivateGuarded(path string, limit int64) ([]byte, error) {
+	f, err := OpenGuardedStored(path)
+	if err != nil {
+		return nil, err
+	}
+	return readPrivate(f, path, limit)
+}
+
+// readPrivate closes f.
+func readPrivate(f *os.File, path string, limit int64) ([]byte, error) {
+	defer func() { _ = f.Close() }() // it was only read
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err

@@ -42,6 +42,8 @@ type Config struct {
 	Certificate tls.Certificate
 	// KeyPassphraseFile names a file with the passphrase that LoadFiles needs for an encrypted key or a PKCS #12 file. Empty: there is none.
 	KeyPassphraseFile string
+	// OpenFile opens the files of LoadFiles and LoadToken, also when the client reads them again. nil: os.Open.
+	OpenFile func(path string) (*os.File, error) `json:"-"`
 	// APIToken says who calls. Certificate then only proves the key that the token may be bound to.
 	APIToken string `json:"-"`
 	// ClusterID, if set, is the only cluster whose nodes are spoken to. Empty: the cluster that Certificate names, if it does.
@@ -116,18 +118,25 @@ func (c Config) GoString() string { return c.String() }
 // A client that was made so reads the files again when its certificate, or a node's, is refused: whoever renews them need not start the program again.
 // It also takes up a renewed certificate of the same identity within 30 seconds.
 func (c *Config) LoadFiles(caFile, certFile, keyFile string) error {
-	ca, err := textfile.ReadPEM(caFile)
+	ca, err := c.opener().ReadPEM(caFile)
 	if err != nil {
 		return fmt.Errorf("%w: CA certificate: %w", ErrConfig, err)
 	}
 	c.CACert = ca
 	if certFile != "" || keyFile != "" {
-		if c.Certificate, err = textfile.ReadKeyPair(certFile, keyFile, c.KeyPassphraseFile); err != nil {
+		if c.Certificate, err = c.opener().ReadKeyPair(certFile, keyFile, c.KeyPassphraseFile); err != nil {
 			return fmt.Errorf("%w: client certificate: %w", ErrConfig, err)
 		}
 	}
 	c.source = &source{caFile, certFile, keyFile, c.certificates()}
 	return nil
+}
+
+func (c Config) opener() textfile.Opener {
+	if c.OpenFile == nil {
+		return os.Open
+	}
+	return c.OpenFile
 }
 
 func (c Config) withDefaults() Config {

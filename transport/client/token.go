@@ -8,7 +8,6 @@ import (
 	"crypto/x509/pkix"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
@@ -79,7 +78,7 @@ func (c *Config) LoadToken(file string) error {
 	if _, _, err := warrant.ParseToken(file); err == nil { // the error of os.Open would show it
 		return fmt.Errorf("%w: a token was given where the name of its file belongs", ErrConfig)
 	}
-	f, err := os.Open(file)
+	f, err := c.opener()(file)
 	if err != nil {
 		return fmt.Errorf("%w: API token: %w", ErrConfig, err)
 	}

@@ -46,7 +46,8 @@ type Env struct {
 	metered *atomic.Bool // the line of a meter is on the terminal
 
 	wanted string // the only top-level command that is needed; empty if all are
-	query  string // the words that conclave help searches the manual for; empty if none
+
+	guarded bool // see GuardCredentials
 
 	selected  selection
 	announced *atomic.Bool // whether a destructive command has named its cluster; nil for other commands
@@ -136,11 +137,17 @@ func (e *Env) LoadToken(cfg *client.Config) error {
 	return nil
 }
 
+// ConfigAt returns the command's configuration for some nodes, without a CA certificate or a credential.
+func (e *Env) ConfigAt(addresses []string) client.Config {
+	return client.Config{
+		Addresses: addresses, Discover: e.Flags.Discover, Timeout: e.Flags.timeout, Token: e.Flags.minIndex,
+		SilenceDir: e.statePath("silent"), Dial: e.Deps.Dial, Logger: slog.New(&waiting{Handler: slog.DiscardHandler, say: e.Say}),
+	}
+}
+
 // ConfigOf is for whose certificate and key lie in these files, or for one who has none.
 func (e *Env) ConfigOf(cert, key string) (client.Config, error) {
-	cfg := client.Config{Addresses: e.Addresses(), Discover: e.Flags.Discover, Timeout: e.Flags.timeout, Token: e.Flags.minIndex}
-	cfg.SilenceDir, cfg.Dial = e.statePath("silent"), e.Deps.Dial
-	cfg.Logger = slog.New(&waiting{Handler: slog.DiscardHandler, say: e.Say})
+	cfg := e.ConfigAt(e.Addresses())
 	ca := e.Setting(e.Flags.CaCert, "CONCLAVE_CACERT")
 	switch {
 	case e.selected.err != nil:
@@ -154,6 +161,9 @@ func (e *Env) ConfigOf(cert, key string) (client.Config, error) {
 			"export CONCLAVE_CERT=FILE CONCLAVE_KEY=FILE   (or --cert and --key)")
 	}
 	cfg.KeyPassphraseFile = e.Setting("", "CONCLAVE_KEY_PASSPHRASE_FILE")
+	if e.guarded {
+		cfg.OpenFile = guardedOpener(ca, cert, key)
+	}
 	if err := cfg.LoadFiles(ca, cert, key); errors.Is(err, textfile.ErrLocked) {
 		return cfg, BadArgument(err.Error(), "export CONCLAVE_KEY_PASSPHRASE_FILE=FILE")
 	} else if err != nil && e.selected.name != "" {

@@ -48,7 +48,6 @@ func Root(d Deps) *cobra.Command {
 // Run executes the command in args, prints its error, and returns the exit code of the program.
 func Run(ctx context.Context, d Deps, args []string) int {
 	root, env := treeFor(d, args)
-	defer env.showSearch() // below the help or the error
 	cmd, err := root.ExecuteContextC(progress.With(ctx, env.display))
 	if env.loud != nil {
 		env.loud()
@@ -61,6 +60,9 @@ func Run(ctx context.Context, d Deps, args []string) int {
 	}
 	if errors.Is(err, ErrDrift) {
 		return kind.ExitDrift
+	}
+	if errors.Is(err, errSearched) {
+		return kind.ExitCode(err)
 	}
 	if !env.started && kind.Of(err) != kind.InvalidArgument { // refused before any command ran: flags, arguments
 		err = kind.New(kind.InvalidArgument, err.Error(), nil)

@@ -169,20 +169,28 @@ func (e *Env) addTopics(root *cobra.Command, wide int) {
 			return nil
 		}
 		found, rest, err := root.Find(args)
-		if len(rest) > 0 {
-			e.query = asked
-		}
+		var refusal error
 		switch {
 		case len(rest) == 0:
+			showCommand(c, args)
+			return nil
 		case err != nil || found == root: // the root takes any argument
-			return BadArgument(fmt.Sprintf("there is no topic %q", asked), suggestTopics(root, all, strings.Join(args, "-")))
+			refusal = BadArgument(fmt.Sprintf("there is no topic %q", asked), suggestTopics(root, all, strings.Join(args, "-")))
 		case found.Annotations[topicAnnotation] != "":
-			return found.ValidateArgs(rest)
+			refusal = found.ValidateArgs(rest)
 		case found.HasSubCommands() && !takesArguments(found):
-			return needsSubcommand(found, rest)
+			refusal = needsSubcommand(found, rest)
 		}
-		showCommand(c, args)
-		return nil
+		switch hits := search(all, args); {
+		case len(hits) > 0:
+			e.showHelp(listHits(hits, wide))
+			if refusal != nil {
+				return errSearched
+			}
+		case refusal == nil:
+			showCommand(c, args)
+		}
+		return refusal
 	}
 	help.ValidArgsFunction = func(c *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 		found, directive := completeCommand(c, args, typed)
@@ -246,6 +254,15 @@ func suggestCommands(root *cobra.Command, t topic, verb string) []string {
 // maxSuggestions keeps the hint for a misspelt topic readable.
 const maxSuggestions = 4
 
+// resembles reports whether a word begins one of the topic's names, or differs from it by a slip.
+func (t topic) resembles(word string) bool {
+	names := &cobra.Command{SuggestionsMinimumDistance: min(2, len(word)/3)} // for cobra's edit distance
+	for _, name := range t.names {
+		names.AddCommand(&cobra.Command{Use: name, RunE: needsSubcommand})
+	}
+	return len(names.SuggestionsFor(word)) > 0
+}
+
 // suggestTopics returns the hint for a word that is no topic: similar names first, then topics whose name or title contains the word.
 func suggestTopics(root *cobra.Command, all []topic, word string) string {
 	var meant []string
@@ -256,11 +273,7 @@ func suggestTopics(root *cobra.Command, all []topic, word string) string {
 	}
 	word = strings.ToLower(word)
 	for _, t := range all {
-		names := &cobra.Command{SuggestionsMinimumDistance: min(root.SuggestionsMinimumDistance, len(word)/3)} // for cobra's edit distance
-		for _, name := range t.names {
-			names.AddCommand(&cobra.Command{Use: name, RunE: needsSubcommand})
-		}
-		if len(names.SuggestionsFor(word)) > 0 {
+		if t.resembles(word) {
 			add(t.names[0])
 		}
 	}

@@ -186,6 +186,9 @@ var keyTypes = map[string]func() (crypto.Signer, error){
 	},
 }
 
+// openHeld opens the files of a holding. Their folder may be a server's, which must not make root certify another server's key.
+var openHeld textfile.Opener = wholefile.OpenGuardedStored
+
 // holding is a key and a certificate in files, and how they are kept.
 type holding struct {
 	order             vaultpb.IssueX509Request
@@ -233,6 +236,7 @@ func caIssue(e *cli.Env) *cobra.Command {
 		"revoked certificate is not renewed."
 	c.Example = "  conclave ca issue pki/servers --template web --name cn:www.example.com --out /etc/nginx/www " +
 		"--watch --reload 'nginx -s reload'"
+	e.GuardCredentialsIf(c, func() bool { return h.renew || h.watch })
 	orderFlags(e, c, &h.order)
 	c.Flags().StringVar(&h.prefix, "out", "", "`prefix` of the files PREFIX.key and PREFIX.crt")
 	c.Flags().StringVar(&h.algorithm, "algorithm", "ecdsa-p256", "algorithm for a new private key")
@@ -349,7 +353,7 @@ func dueOf(r *vaultpb.IssuedReply) time.Time {
 // present is what the cluster knows of the certificate in the file; nil if there is none, or it is not the one that is asked for.
 func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.IssuedReply, error) {
 	file := h.prefix + ".crt"
-	text, err := textfile.Read(file, textfile.MaxPEM)
+	text, err := openHeld.Read(file, textfile.MaxPEM)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, nil
@@ -368,7 +372,7 @@ func (h *holding) present(ctx context.Context, c *client.Client) (*vaultpb.Issue
 	}
 	// The cluster forgets a revocation some days after the certificate's end. Without this note cron would then have a stolen key certified again.
 	serial, note := leaf.SerialNumber.Text(16), h.prefix+".revoked"
-	if noted, err := textfile.Read(note, textfile.MaxPEM); err == nil {
+	if noted, err := openHeld.Read(note, textfile.MaxPEM); err == nil {
 		if strings.TrimSpace(string(noted)) == serial {
 			return nil, errRevoked
 		}
@@ -440,7 +444,7 @@ func (h *holding) sharesAName(c *x509.Certificate) bool {
 
 // lacksKeyOf reports whether the key's file is gone or has another key, as after a renewal that made a new one and then failed.
 func (h *holding) lacksKeyOf(leaf *x509.Certificate) bool {
-	text, err := textfile.Read(h.prefix+".key", textfile.MaxPEM)
+	text, err := openHeld.Read(h.prefix+".key", textfile.MaxPEM)
 	defer clear(text)
 	signer, unread := textfile.PrivateKey(text)
 	if unread != nil {
@@ -453,7 +457,7 @@ func (h *holding) lacksKeyOf(leaf *x509.Certificate) bool {
 // request is one for the key in the file, which is made if there is none. The key stays, so a renewal replaces one file, and an approval fits the next try.
 func (h *holding) request(ctx context.Context) (string, error) {
 	file := h.prefix + ".key"
-	text, err := wholefile.ReadPrivate(file, cli.MaxPEM)
+	text, err := wholefile.ReadPrivateGuarded(file, cli.MaxPEM)
 	if errors.Is(err, fs.ErrNotExist) {
 		text, err = newPrivateKey(ctx, file, keyTypes[h.algorithm])
 	}

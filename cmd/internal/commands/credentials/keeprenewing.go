@@ -15,6 +15,7 @@ import (
 )
 
 // KeepRenewing renews the credential when about a third of its time is over, so the cluster may be away for half of it. It returns when the command ends.
+// The command must call Env.GuardCredentialsIf when it is made.
 func KeepRenewing(e *cli.Env, cmd *cobra.Command, c *client.Client) {
 	for told := ""; ; {
 		life, err := renewOwn(e, cmd, c)

@@ -63,7 +63,7 @@ func retirePrevious(e *cli.Env, cmd *cobra.Command, cfg client.Config, as tls.Ce
 }
 
 func readLeaf(path string) (*x509.Certificate, error) {
-	text, err := textfile.Read(path, textfile.MaxPEM)
+	text, err := openStored.Read(path, textfile.MaxPEM)
 	if err != nil {
 		return nil, err
 	}

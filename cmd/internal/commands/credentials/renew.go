@@ -27,6 +27,11 @@ import (
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
 
+var (
+	openStored textfile.Opener = wholefile.OpenGuardedStored // for the files that a renewal replaces or keeps
+	openCA     textfile.Opener = wholefile.OpenPublic
+)
+
 type renewal struct {
 	out       string
 	within    *durationpb.Duration
@@ -76,6 +81,7 @@ To renew from cron (conclave help renewal has a systemd timer):
 }
 
 func renew(e *cli.Env, cmd *cobra.Command, r renewal) error {
+	e.GuardCredentials()
 	present := Files{Key: e.Setting(e.Flags.Key, "CONCLAVE_KEY"), Certificate: e.Setting(e.Flags.Cert, "CONCLAVE_CERT")}
 	unlock, err := present.lock(cmd.Context())
 	if err != nil {
@@ -278,6 +284,9 @@ func (f Files) drafts() Files {
 
 // lock keeps two renewals apart, which would leave one's key beside the other's certificate. It is on the folder, since the files are replaced.
 func (f Files) lock(ctx context.Context) (unlock func(), err error) {
+	if err := wholefile.CheckFolder(f.Key); errors.Is(err, wholefile.ErrForeignLink) { // root would lock, or wait at, what the link leads to
+		return nil, cli.NotWritten(f.Key, err)
+	}
 	dir, err := filelock.OpenDir(filepath.Dir(f.Key))
 	if err != nil {
 		return nil, cli.NotWritten(f.Key, err)
@@ -315,7 +324,7 @@ func (f Files) renewable() error {
 	if cli.SameFile(f.Key, f.Certificate) {
 		return cli.BadArgument("the certificate and key are in one file, but renewal needs separate files", "--out DIR")
 	}
-	if _, err := textfile.ReadKeyPair(f.Certificate, f.Key, ""); errors.Is(err, textfile.ErrLocked) {
+	if _, err := openStored.ReadKeyPair(f.Certificate, f.Key, ""); errors.Is(err, textfile.ErrLocked) {
 		return cli.BadArgument("the key is encrypted, and renewal would replace it with one that is not", "--out DIR, and encrypt the new key")
 	}
 	for _, path := range []string{f.Key, f.Certificate} {

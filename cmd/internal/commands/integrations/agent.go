@@ -81,6 +81,7 @@ For programs that cannot use a socket, --listen serves a loopback port. Each req
 	}
 	c.Flags().StringVar(&socket, "socket", "", "`path` of the socket; only you can open it")
 	c.Flags().StringVar(&group, "group", "", "also allow this group to open the socket")
+	e.GuardCredentialsIf(c, func() bool { return !noRenew })
 	c.Flags().BoolVar(&noRenew, "no-renew", false,
 		"do not renew the credential, for example if an external CA does; changed files are still reloaded")
 	c.Flags().StringVar(&address, "listen", "", "loopback `address` to serve, such as 127.0.0.1:8100")

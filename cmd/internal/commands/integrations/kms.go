@@ -66,6 +66,7 @@ conclave help kubernetes`,
 	c.Flags().StringVar(&cfg.StateFile, "state", "",
 		"`file` that lets the plugin start without a quorum; it holds no secret, and must survive a reboot")
 	c.Flags().DurationVar(&attempt, "node-timeout", kms.DefaultAttemptTimeout, "how long to wait for a node before trying the next")
+	e.GuardCredentialsIf(c, func() bool { return !noRenew })
 	c.Flags().BoolVar(&noRenew, "no-renew", false, "do not renew the credential; changed files are still reloaded")
 	cli.Required(c, "key", "socket")
 	e.CompleteFlag(c, "key", cli.KeyNames)

@@ -88,6 +88,7 @@ each refusal. See conclave help pkcs11.`,
 	c.Flags().DurationVar(&cfg.ApprovalWait, "wait-for-approval", 0,
 		"how long to wait when a signature needs approval; if omitted, signing fails immediately")
 	c.Flags().BoolVar(&cfg.DryRun, "dry-run", false, "log the digest instead of signing it, for use with conclave request approve --digest")
+	e.GuardCredentialsIf(c, func() bool { return !noRenew })
 	c.Flags().BoolVar(&noRenew, "no-renew", false,
 		"do not renew the credential, for example if an external CA does; changed files are still reloaded")
 	for _, ofTheToken := range []string{"group", "offer", "certificates", "wait-for-approval", "dry-run", "no-renew"} {
