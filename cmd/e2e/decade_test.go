@@ -51,6 +51,7 @@ type decade struct {
 	round    int
 	users    map[string]caller
 	timers   map[string]renewalTimer
+	staff    map[string]caller // by name: the people, who renew their certificates when an alert reminds them
 	jobs     []decadeJob
 	lives    []*decadeKey
 	wallets  []string
@@ -113,7 +114,7 @@ func newDecade(t *testing.T) *decade {
 
 	d := &decade{
 		productionSite: newProductionSite(t), clock: clock, random: seed.Rand(t), tally: newDecadeTally(t, clock),
-		users: map[string]caller{}, timers: map[string]renewalTimer{}, copies: map[string]*forgottenCopy{},
+		users: map[string]caller{}, timers: map[string]renewalTimer{}, copies: map[string]*forgottenCopy{}, staff: map[string]caller{},
 	}
 	d.admin.said = nil
 	d.setUp(d.addApplications)
@@ -135,10 +136,15 @@ func newDecade(t *testing.T) *decade {
 	return d
 }
 
-// addPerson starts the cron job of a person whose files are in a directory of their own name.
+// addPerson gives a post to a person whose context names their files.
 func (d *decade) addPerson(post string, who caller, name string) {
-	d.users[post] = d.withFiles(name, name)
-	d.timers[post] = renewalTimer{who, d.cronJob}
+	var contexts struct {
+		Items []struct{ CACert, Cert, Key string }
+	}
+	who.document(d.t, &contexts, "context", "list")
+	files := contexts.Items[0]
+	d.users[post] = d.app.with("CONCLAVE_CACERT", files.CACert).with("CONCLAVE_CERT", files.Cert).with("CONCLAVE_KEY", files.Key)
+	d.staff[name] = who
 }
 
 // addUser issues a certificate, and starts the packaged timer for it.

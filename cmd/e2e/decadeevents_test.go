@@ -203,18 +203,20 @@ func (d *decade) runRestoreGuide(collected string) {
 
 // followUpRestore does steps 6 and 7 of the runbook.
 func (d *decade) followUpRestore() {
-	takeOffice := func(post, name string) caller {
-		d.tally.typed(restoring, 2) // with crontab
+	takeOffice := func(post, name string, more ...string) caller {
+		d.tally.typed(restoring, 1)
 		person := d.ben.with("HOME", d.t.TempDir())
-		person.ok(d.t, manualtest.Split(d.taken["context add"], "ben", name)...)
+		person.ok(d.t, append(manualtest.Split(d.taken["--take-over"], "ben", name), more...)...)
 		d.addPerson(post, person, name)
 		return person
 	}
-	d.admin = takeOffice("admin", "dora")
+	delete(d.staff, "admin") // the restore has dismissed both administrators
+	delete(d.staff, "ben")
+	d.admin = takeOffice("admin", "dora", "--addr", strings.Join(d.addresses(), ","))
 	d.types(restoring, "key release --all --reason confirmed")
-	d.types(restoring, "client-cert issue --role administrator --name erin --out erin/")
-	d.tally.typed(restoring, 1)
-	takeOffice("ben", "erin").ok(d.t, manualtest.Split(d.taken["--revoke-others"])...)
+	d.types(restoring, "client-cert renew --ttl 398d")
+	d.types(restoring, "client-cert issue --role administrator --name erin --ttl 1y --out erin/")
+	takeOffice("ben", "erin")
 	for _, n := range d.nodes {
 		d.savePINAndLogKey(restoring, n)
 	}

@@ -82,8 +82,8 @@ func (d *decade) remedy(name string) func(shownAlert) {
 	return map[string]func(shownAlert){
 		"drills-overdue":      d.drill,
 		"reviews-overdue":     d.reviewGrants,
-		"clients-ending":      d.replaceFixedSecrets,
-		"kmip-clients-ending": d.replaceFixedSecrets,
+		"clients-ending":      d.replaceCredentials,
+		"kmip-clients-ending": d.replaceCredentials,
 		"roots-ending":        d.replaceRoot,
 		"renewals-blocked":    d.moveIntermediates,
 		"versions-kept":       d.confirmKept,
@@ -179,10 +179,22 @@ func (d *decade) reviewGrants(a shownAlert) {
 	d.types(reviewing, command)
 }
 
-// replaceFixedSecrets serves the two clients that cannot renew their own credentials, and no other.
-func (d *decade) replaceFixedSecrets(a shownAlert) {
-	for _, ending := range d.lists(fixedSecrets, "report calendar --within 60d --alert "+a.Name) {
-		switch name := filepath.Base(ending.Name); name {
+// replaceCredentials serves the people, and the two clients that cannot renew their own credentials, and no other.
+func (d *decade) replaceCredentials(a shownAlert) {
+	var calendar struct{ Items []listedItem }
+	d.admin.document(d.t, &calendar, "report", "calendar", "--within", "60d", "--alert", a.Name)
+	isProgram := func(ending listedItem) bool { _, isPerson := d.staff[filepath.Base(ending.Name)]; return !isPerson }
+	if slices.ContainsFunc(calendar.Items, isProgram) { // a person needs no list, because the alert has their name
+		d.tally.typed(fixedSecrets, 1)
+	}
+	for _, ending := range calendar.Items {
+		name := filepath.Base(ending.Name)
+		if person, is := d.staff[name]; is {
+			d.tally.typed(renewing, 1)
+			person.ok(d.t, "client-cert", "renew")
+			continue
+		}
+		switch name {
 		case "mariadb":
 			d.desk.must(os.Remove(filepath.Join(d.desk.dir, "mariadb", "mariadb.cnf")))
 			d.types(fixedSecrets, addMariaDB)

@@ -41,6 +41,7 @@ type chore string
 
 const (
 	settingUp     chore = "setting up the applications"
+	renewing      chore = "people's renewals"
 	drilling      chore = "custodians' drills"
 	reviewing     chore = "reviews of grants"
 	fixedSecrets  chore = "credentials of MariaDB and a KMIP appliance"

@@ -24,7 +24,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// productionSite runs production.md on one machine. The test stands in for ssh, systemd, cron and the editor.
+// productionSite runs production.md on one machine. The test stands in for ssh, systemd and the editor.
 type productionSite struct {
 	*newSite
 	typed    int    // every line of the page, once for each person or machine that runs it
@@ -39,8 +39,7 @@ type productionSite struct {
 	people    map[string]*sitter // the custodians
 	officers  map[string]caller  // the same people, with their certificates
 	ben, app  caller
-	cronJob   []string // with which a person renews their certificate
-	timerUnit []string // with which an application does
+	timerUnit []string // with which an application renews its certificate
 }
 
 func newProductionSite(t *testing.T) *productionSite {
@@ -185,6 +184,10 @@ func (s *productionSite) generateMasterKey() {
 // addApplication returns the application, after running the packaged renewal service for it.
 func (s *productionSite) addApplication() caller {
 	s.do("--name app")
+	kept := s.keepCopy("app")
+	replaceKey, _ := s.take("--revoke-others")
+	s.admin.with("HOME", s.t.TempDir()).ok(s.t, manualtest.Split(replaceKey, "sudo ", "")...)
+	kept.refuses(s.t, 4, "revoked", "client-cert", "renew")
 	s.take("sudoedit /etc/conclave-renew/app.env")
 	app := s.admin.with("HOME", s.t.TempDir())
 	for _, line := range strings.Fields(s.page.Take("ini")) {
@@ -197,6 +200,14 @@ func (s *productionSite) addApplication() caller {
 	app.ok(s.t, s.timerUnit...)
 	s.take("enable --now conclave-renew@app.timer")
 	return app
+}
+
+// keepCopy returns an administrator who has kept and renewed a copy of a folder that they issued.
+func (s *productionSite) keepCopy(name string) caller {
+	s.desk.must(os.CopyFS(filepath.Join(s.desk.dir, "kept-"+name), os.DirFS(filepath.Join(s.desk.dir, name))))
+	kept := s.admin.with("CONCLAVE_CERT", "kept-"+name+"/"+name+".crt").with("CONCLAVE_KEY", "kept-"+name+"/"+name+".key")
+	kept.ok(s.t, "client-cert", "renew")
+	return kept
 }
 
 // lacks waits until doctor fails, and lists the requirements as missing.
@@ -274,13 +285,11 @@ func (s *productionSite) checkBesideThePage(app caller) {
 // setUp runs the page up to its last check. It calls addOthers where the page says to add other applications.
 func (s *productionSite) setUp(addOthers func()) {
 	t := s.t
-	s.cronJob = manualtest.Split(strings.TrimLeft(s.page.Take("crontab"), "0123456789* "))
 	s.do("chat.url", s.chatURL+"\n", s.chatURL+"\n", s.chatURL+"\n")
 	s.do("mkdir")
 	s.do("conclave init")
 	s.startNodes()
 	s.do("context add")
-	s.take("crontab -e")
 	s.lacks("nodes", "datacenters", "master-key", "custodians", "backups", "administrators", "approvals")
 	s.do("conclave join", strings.Fields(s.do("node token"))...)
 	s.startNodes()
@@ -296,19 +305,16 @@ func (s *productionSite) setUp(addOthers func()) {
 		t.Errorf("the chat got %d test messages", got)
 	}
 	s.generateMasterKey()
-	s.admin.ok(t, s.cronJob...)
 	s.do("conclave log-key")
 	s.do("tar -c")
 
 	s.do("--name ben")
 	s.lacks("administrators") // the first administrator has Ben's key
 	s.ben = s.admin.with("HOME", t.TempDir())
-	for _, text := range []string{"context add", "--revoke-others"} {
-		command, _ := s.take(text)
-		s.ben.ok(t, manualtest.Split(command)...)
-	}
-	s.take("crontab -e")
-	s.ben.ok(t, s.cronJob...)
+	kept := s.keepCopy("ben")
+	takeOver, _ := s.take("--take-over")
+	s.ben.ok(t, manualtest.Split(takeOver)...)
+	kept.refuses(t, 4, "revoked", "client-cert", "renew")
 	s.addOfficers()
 	s.app = s.addApplication()
 
@@ -346,4 +352,27 @@ func TestTheProductionPage(t *testing.T) {
 	}
 	s.addTeam()
 	s.checkWhatCustodiansKeep()
+	s.do("backup save")
+	s.admin.ok(t, "backup", "verify", "first.backup")
+	s.checkLifetimes()
+}
+
+// checkLifetimes requires a year for every person, and a month between the ends of the administrators' certificates.
+func (s *productionSite) checkLifetimes() {
+	var list struct {
+		Items []struct {
+			Name     string
+			NotAfter time.Time `json:"not_after"`
+		}
+	}
+	s.admin.document(s.t, &list, "client-cert", "list", "--latest", "--name", "admin,ben,alice,bob,carol,lena")
+	ends := map[string]time.Time{}
+	for _, c := range list.Items {
+		if ends[c.Name] = c.NotAfter; time.Until(c.NotAfter) < oneYear-oneDay {
+			s.t.Errorf("the certificate of %s ends on %s", c.Name, c.NotAfter)
+		}
+	}
+	if len(ends) != 6 || ends["admin"].Sub(ends["ben"]).Abs() < 30*oneDay {
+		s.t.Errorf("the certificates end on %v", ends)
+	}
 }

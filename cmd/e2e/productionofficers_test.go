@@ -14,17 +14,13 @@ import (
 func (s *productionSite) addOfficers() {
 	earlier := maps.Clone(s.taken)
 	issue, _ := s.take("--name alice")
-	connect, _ := s.take("context add")
-	replaceKey, _ := s.take("--revoke-others")
-	s.take("crontab -e")
+	takeOver, _ := s.take("--take-over")
 	s.taken = earlier // later administrators repeat Ben's commands
 	s.officers = map[string]caller{}
 	for _, name := range custodians {
 		s.admin.ok(s.t, manualtest.Split(issue, "alice", name)...)
 		officer := s.admin.with("HOME", s.people[name].dir)
-		officer.ok(s.t, manualtest.Split(connect, "alice", name)...)
-		officer.ok(s.t, manualtest.Split(replaceKey)...)
-		officer.ok(s.t, s.cronJob...)
+		officer.ok(s.t, manualtest.Split(takeOver, "alice", name)...)
 		s.officers[name] = officer
 	}
 }

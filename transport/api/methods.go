@@ -97,6 +97,8 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Cluster_SaveBackup_FullMethodName:        {Cost: pipeline.Heavy, Long: true},
 	vaultpb.Cluster_ConfirmClock_FullMethodName:      {Cost: pipeline.Heavy},
 
+	vaultpb.Cluster_ListOwnCredentials_FullMethodName: {Cost: pipeline.Heavy},
+
 	vaultpb.Access_ChangeGrants_FullMethodName:     {Cost: pipeline.Heavy},
 	vaultpb.Access_ListGrants_FullMethodName:       {Cost: pipeline.Heavy},
 	vaultpb.Access_ListGrantChanges_FullMethodName: {Cost: pipeline.Heavy},

@@ -53,6 +53,24 @@ func (s clusterServer) ListTokens(ctx context.Context, r *vaultpb.ListTokensRequ
 	})
 }
 
+// ListOwnCredentials implements vaultpb.ClusterServer.
+func (s clusterServer) ListOwnCredentials(
+	ctx context.Context, r *vaultpb.ListOwnCredentialsRequest,
+) (*vaultpb.ListOwnCredentialsReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.ListOwnCredentialsReply, error) {
+		p, err := s.vault.Members.OwnCredentials(ctx, c, r.GetPageToken(), int(r.GetPageSize()))
+		reply := &vaultpb.ListOwnCredentialsReply{NextPageToken: p.Next, Index: p.Index}
+		for _, credential := range p.Certificates {
+			if credential.Token != nil {
+				reply.Tokens = append(reply.Tokens, tokenToPB(credential))
+			} else {
+				reply.Certificates = append(reply.Certificates, certificateToPB(credential))
+			}
+		}
+		return reply, err
+	})
+}
+
 func tokenReply(t fsm.Certificate, index uint64, err error) (*vaultpb.TokenReply, error) {
 	return &vaultpb.TokenReply{Token: tokenToPB(t), Index: index}, err
 }

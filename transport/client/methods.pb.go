@@ -355,6 +355,11 @@ func (c *Client) ListTokens(ctx context.Context, in *vaultpb.ListTokensRequest, 
 	return invoke[vaultpb.ListTokensReply](ctx, c, vaultpb.Cluster_ListTokens_FullMethodName, in, opts)
 }
 
+// ListOwnCredentials lists the certificates and API tokens of the caller's role and name. The caller needs a certificate, and no grant.
+func (c *Client) ListOwnCredentials(ctx context.Context, in *vaultpb.ListOwnCredentialsRequest, opts ...grpc.CallOption) (*vaultpb.ListOwnCredentialsReply, error) {
+	return invoke[vaultpb.ListOwnCredentialsReply](ctx, c, vaultpb.Cluster_ListOwnCredentials_FullMethodName, in, opts)
+}
+
 // TrustAuthority trusts an external CA for client authentication. It also records the rule that maps names in the CA's certificates to
 // identities. An existing entry with the same name is replaced, and the connections of its clients are closed.
 func (c *Client) TrustAuthority(ctx context.Context, in *vaultpb.TrustAuthorityRequest, opts ...grpc.CallOption) (*vaultpb.OrderReply, error) {

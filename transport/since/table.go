@@ -23,6 +23,7 @@ const (
 	EitherRight        Feature = "ExplainRequest.action=key.withdraw-sign-off" // the right to destroy counts too
 	StorageChecks      Feature = "StatusRequest.check_hosts=true"              // it also checks the storage and the PIN
 	CompareReplicas    Feature = "StatusRequest.compare_replicas"
+	ListOwnCredentials Feature = "Cluster.ListOwnCredentials"
 )
 
 type release struct {
@@ -104,5 +105,7 @@ var releases = []release{
 	{"1.0", 6, []Feature{
 		// Requests
 		CompareReplicas, "GetKeyRequest.brief",
+		// RPCs
+		ListOwnCredentials,
 	}},
 }

@@ -2588,29 +2588,30 @@ var Objects_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Cluster_Status_FullMethodName            = "/conclave.vault.v1.Cluster/Status"
-	Cluster_ListCalendar_FullMethodName      = "/conclave.vault.v1.Cluster/ListCalendar"
-	Cluster_AcknowledgeAlert_FullMethodName  = "/conclave.vault.v1.Cluster/AcknowledgeAlert"
-	Cluster_ListNodes_FullMethodName         = "/conclave.vault.v1.Cluster/ListNodes"
-	Cluster_CreateJoinToken_FullMethodName   = "/conclave.vault.v1.Cluster/CreateJoinToken"
-	Cluster_IssueCertificate_FullMethodName  = "/conclave.vault.v1.Cluster/IssueCertificate"
-	Cluster_RevokeCertificate_FullMethodName = "/conclave.vault.v1.Cluster/RevokeCertificate"
-	Cluster_ListCertificates_FullMethodName  = "/conclave.vault.v1.Cluster/ListCertificates"
-	Cluster_CreateToken_FullMethodName       = "/conclave.vault.v1.Cluster/CreateToken"
-	Cluster_RenewToken_FullMethodName        = "/conclave.vault.v1.Cluster/RenewToken"
-	Cluster_RevokeToken_FullMethodName       = "/conclave.vault.v1.Cluster/RevokeToken"
-	Cluster_ListTokens_FullMethodName        = "/conclave.vault.v1.Cluster/ListTokens"
-	Cluster_TrustAuthority_FullMethodName    = "/conclave.vault.v1.Cluster/TrustAuthority"
-	Cluster_DistrustAuthority_FullMethodName = "/conclave.vault.v1.Cluster/DistrustAuthority"
-	Cluster_DenyForeign_FullMethodName       = "/conclave.vault.v1.Cluster/DenyForeign"
-	Cluster_ListTrusted_FullMethodName       = "/conclave.vault.v1.Cluster/ListTrusted"
-	Cluster_GetAuthority_FullMethodName      = "/conclave.vault.v1.Cluster/GetAuthority"
-	Cluster_ReplaceAuthority_FullMethodName  = "/conclave.vault.v1.Cluster/ReplaceAuthority"
-	Cluster_Seal_FullMethodName              = "/conclave.vault.v1.Cluster/Seal"
-	Cluster_ChangeNode_FullMethodName        = "/conclave.vault.v1.Cluster/ChangeNode"
-	Cluster_RaiseFeatureLevel_FullMethodName = "/conclave.vault.v1.Cluster/RaiseFeatureLevel"
-	Cluster_SaveBackup_FullMethodName        = "/conclave.vault.v1.Cluster/SaveBackup"
-	Cluster_ConfirmClock_FullMethodName      = "/conclave.vault.v1.Cluster/ConfirmClock"
+	Cluster_Status_FullMethodName             = "/conclave.vault.v1.Cluster/Status"
+	Cluster_ListCalendar_FullMethodName       = "/conclave.vault.v1.Cluster/ListCalendar"
+	Cluster_AcknowledgeAlert_FullMethodName   = "/conclave.vault.v1.Cluster/AcknowledgeAlert"
+	Cluster_ListNodes_FullMethodName          = "/conclave.vault.v1.Cluster/ListNodes"
+	Cluster_CreateJoinToken_FullMethodName    = "/conclave.vault.v1.Cluster/CreateJoinToken"
+	Cluster_IssueCertificate_FullMethodName   = "/conclave.vault.v1.Cluster/IssueCertificate"
+	Cluster_RevokeCertificate_FullMethodName  = "/conclave.vault.v1.Cluster/RevokeCertificate"
+	Cluster_ListCertificates_FullMethodName   = "/conclave.vault.v1.Cluster/ListCertificates"
+	Cluster_CreateToken_FullMethodName        = "/conclave.vault.v1.Cluster/CreateToken"
+	Cluster_RenewToken_FullMethodName         = "/conclave.vault.v1.Cluster/RenewToken"
+	Cluster_RevokeToken_FullMethodName        = "/conclave.vault.v1.Cluster/RevokeToken"
+	Cluster_ListTokens_FullMethodName         = "/conclave.vault.v1.Cluster/ListTokens"
+	Cluster_ListOwnCredentials_FullMethodName = "/conclave.vault.v1.Cluster/ListOwnCredentials"
+	Cluster_TrustAuthority_FullMethodName     = "/conclave.vault.v1.Cluster/TrustAuthority"
+	Cluster_DistrustAuthority_FullMethodName  = "/conclave.vault.v1.Cluster/DistrustAuthority"
+	Cluster_DenyForeign_FullMethodName        = "/conclave.vault.v1.Cluster/DenyForeign"
+	Cluster_ListTrusted_FullMethodName        = "/conclave.vault.v1.Cluster/ListTrusted"
+	Cluster_GetAuthority_FullMethodName       = "/conclave.vault.v1.Cluster/GetAuthority"
+	Cluster_ReplaceAuthority_FullMethodName   = "/conclave.vault.v1.Cluster/ReplaceAuthority"
+	Cluster_Seal_FullMethodName               = "/conclave.vault.v1.Cluster/Seal"
+	Cluster_ChangeNode_FullMethodName         = "/conclave.vault.v1.Cluster/ChangeNode"
+	Cluster_RaiseFeatureLevel_FullMethodName  = "/conclave.vault.v1.Cluster/RaiseFeatureLevel"
+	Cluster_SaveBackup_FullMethodName         = "/conclave.vault.v1.Cluster/SaveBackup"
+	Cluster_ConfirmClock_FullMethodName       = "/conclave.vault.v1.Cluster/ConfirmClock"
 )
 
 // ClusterClient is the client API for Cluster service.
@@ -2645,6 +2646,8 @@ type ClusterClient interface {
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*TokenReply, error)
 	// ListTokens lists the API tokens, without their secrets.
 	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensReply, error)
+	// ListOwnCredentials lists the certificates and API tokens of the caller's role and name. The caller needs a certificate, and no grant.
+	ListOwnCredentials(ctx context.Context, in *ListOwnCredentialsRequest, opts ...grpc.CallOption) (*ListOwnCredentialsReply, error)
 	// TrustAuthority trusts an external CA for client authentication. It also records the rule that maps names in the CA's certificates to
 	// identities. An existing entry with the same name is replaced, and the connections of its clients are closed.
 	TrustAuthority(ctx context.Context, in *TrustAuthorityRequest, opts ...grpc.CallOption) (*OrderReply, error)
@@ -2794,6 +2797,16 @@ func (c *clusterClient) ListTokens(ctx context.Context, in *ListTokensRequest, o
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListTokensReply)
 	err := c.cc.Invoke(ctx, Cluster_ListTokens_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) ListOwnCredentials(ctx context.Context, in *ListOwnCredentialsRequest, opts ...grpc.CallOption) (*ListOwnCredentialsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListOwnCredentialsReply)
+	err := c.cc.Invoke(ctx, Cluster_ListOwnCredentials_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -2951,6 +2964,8 @@ type ClusterServer interface {
 	RevokeToken(context.Context, *RevokeTokenRequest) (*TokenReply, error)
 	// ListTokens lists the API tokens, without their secrets.
 	ListTokens(context.Context, *ListTokensRequest) (*ListTokensReply, error)
+	// ListOwnCredentials lists the certificates and API tokens of the caller's role and name. The caller needs a certificate, and no grant.
+	ListOwnCredentials(context.Context, *ListOwnCredentialsRequest) (*ListOwnCredentialsReply, error)
 	// TrustAuthority trusts an external CA for client authentication. It also records the rule that maps names in the CA's certificates to
 	// identities. An existing entry with the same name is replaced, and the connections of its clients are closed.
 	TrustAuthority(context.Context, *TrustAuthorityRequest) (*OrderReply, error)
@@ -3021,6 +3036,9 @@ func (UnimplementedClusterServer) RevokeToken(context.Context, *RevokeTokenReque
 }
 func (UnimplementedClusterServer) ListTokens(context.Context, *ListTokensRequest) (*ListTokensReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTokens not implemented")
+}
+func (UnimplementedClusterServer) ListOwnCredentials(context.Context, *ListOwnCredentialsRequest) (*ListOwnCredentialsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListOwnCredentials not implemented")
 }
 func (UnimplementedClusterServer) TrustAuthority(context.Context, *TrustAuthorityRequest) (*OrderReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method TrustAuthority not implemented")
@@ -3292,6 +3310,24 @@ func _Cluster_ListTokens_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_ListOwnCredentials_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListOwnCredentialsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).ListOwnCredentials(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_ListOwnCredentials_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).ListOwnCredentials(ctx, req.(*ListOwnCredentialsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_TrustAuthority_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(TrustAuthorityRequest)
 	if err := dec(in); err != nil {
@@ -3537,6 +3573,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListTokens",
 			Handler:    _Cluster_ListTokens_Handler,
+		},
+		{
+			MethodName: "ListOwnCredentials",
+			Handler:    _Cluster_ListOwnCredentials_Handler,
 		},
 		{
 			MethodName: "TrustAuthority",

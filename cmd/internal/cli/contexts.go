@@ -123,6 +123,15 @@ func contextsFile(getenv func(string) string) string {
 	return ""
 }
 
+// CredentialsDir returns the directory for the credentials that the user has taken over. It is beside the contexts.
+func CredentialsDir(getenv func(string) string) (string, error) {
+	path := contextsFile(getenv)
+	if path == "" {
+		return "", ErrNoHome
+	}
+	return filepath.Join(filepath.Dir(path), "credentials"), nil
+}
+
 // LoadContexts reads the user's contexts. Without a home or a file, there are none.
 func LoadContexts(getenv func(string) string) (all Contexts, _ error) {
 	path := contextsFile(getenv)

@@ -130,6 +130,9 @@ func (e *Env) GivenContext(name string) (Context, error) {
 	return c, nil
 }
 
+// GivenAddresses returns the addresses of --addr, and ignores the environment and the contexts.
+func (e *Env) GivenAddresses() []string { return splitAddresses(e.Flags.addr) }
+
 // CompleteContexts offers the names of the saved contexts.
 func (e *Env) CompleteContexts(_ *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 	all, _ := LoadContexts(e.Getenv) // a shell has nowhere to show an error

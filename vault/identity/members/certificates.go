@@ -144,16 +144,37 @@ func (k *Keeper) credentials(ctx context.Context, c policy.Principal, list fsm.A
 	if err != nil {
 		return CertificatePage{}, err
 	}
+	return pageOfCredentials(s, after, size, func(c fsm.Certificate) bool { return c.Kind() == list.On() }), nil
+}
+
+// OwnCredentials lists the certificates and tokens of the caller's role and name. It is for the callers who may revoke all of them.
+func (k *Keeper) OwnCredentials(ctx context.Context, c policy.Principal, after string, size int) (CertificatePage, error) {
+	size, err := control.PageSize(size)
+	if err != nil {
+		return CertificatePage{}, err
+	}
+	policy.Note(ctx, fsm.ReadCertificates) // the usage log must show a read, and not the right that is checked
+	s, err := k.plane.CurrentFor(ctx, c, fsm.ActionOf(fsm.RevokeCertificates{}), fsm.Resource{Holder: c.ID})
+	if err != nil {
+		return CertificatePage{}, err
+	}
+	if c.ByToken() { // a token that is limited to some keys would reveal what its holder's other tokens may use
+		return CertificatePage{}, fmt.Errorf("%w: an API token cannot list its holder's credentials; call with a certificate", policy.ErrDenied)
+	}
+	return pageOfCredentials(s, after, size, func(other fsm.Certificate) bool { return c.ID.Is(s.ClusterID(), other.Role, other.Name) }), nil
+}
+
+func pageOfCredentials(s *fsm.State, after string, size int, wanted func(fsm.Certificate) bool) CertificatePage {
 	page := CertificatePage{Index: s.Applied()}
 	for more := s.Certificates(after, size+1); len(more) > 0 && len(page.Certificates) <= size; more = s.Certificates(after, size+1) {
 		after = more[len(more)-1].Serial
-		page.Certificates = append(page.Certificates, slices.DeleteFunc(more, func(c fsm.Certificate) bool { return c.Kind() != list.On() })...)
+		page.Certificates = append(page.Certificates, slices.DeleteFunc(more, func(c fsm.Certificate) bool { return !wanted(c) })...)
 	}
 	if len(page.Certificates) > size {
 		page.Certificates = page.Certificates[:size]
 		page.Next = page.Certificates[size-1].Serial
 	}
-	return page, nil
+	return page
 }
 
 // Appoint proposes a new administrator. As many custodians as the threshold must sign the proposal. The certificate is made now, so that they sign

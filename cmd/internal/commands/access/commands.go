@@ -9,7 +9,7 @@ import (
 // Commands returns the top-level commands of this group.
 func Commands(e *cli.Env) []*cobra.Command {
 	return []*cobra.Command{
-		contextCommand(e), whoamiCommand(e),
+		whoamiCommand(e),
 		loginCommand(e), logoutCommand(e), providerCommand(e), factorCommand(e), grantCommand(e),
 		ruleCommand(e, true), rolesCommand(e), groupCommand(e), reviewCommand(e),
 		canICommand(e), whoCanCommand(e), whyCommand(e), requestCommand(e), passkeyCommand(e),

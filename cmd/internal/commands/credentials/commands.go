@@ -9,6 +9,6 @@ import (
 // Commands returns the top-level commands of this group.
 func Commands(e *cli.Env) []*cobra.Command {
 	return []*cobra.Command{
-		pkiCommand(e), tokenCommand(e), awsCommand(e),
+		pkiCommand(e), tokenCommand(e), awsCommand(e), contextCommand(e),
 	}
 }

@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/ecdsa"
@@ -222,7 +223,7 @@ func pkiIssue(e *cli.Env) *cobra.Command {
 	}
 	c.Flags().StringVar(&req.Role, "role", "", "administrator, auditor (reads everything but secrets, changes nothing) or user")
 	c.Flags().StringVar(&req.Name, "name", "", "of the holder")
-	c.Flags().StringVar(&out, "out", ".", "`directory` for NAME.key, NAME.crt and ca.crt, or a prefix for the first two")
+	c.Flags().StringVar(&out, "out", ".", "`directory` for NAME.key, NAME.crt, NAME.addr and ca.crt, or a prefix for the first three")
 	c.Flags().Var(cli.Period{Into: &req.Ttl}, "ttl", "lifetime of the certificate (90d if omitted, at most 398d)")
 	c.Flags().BoolVar(&req.Returning, "returning", false,
 		"reissue to the same holder, whose certificates have all expired or been revoked; a name is never reassigned to someone else")
@@ -293,13 +294,16 @@ func FilesFor(out, name string) (Files, error) {
 		return Files{}, cli.BadArgument(fmt.Sprintf("the directory for the files: %v", err),
 			suggest.Command("mkdir -p %s", filepath.Dir(prefix)))
 	}
-	return Files{prefix + ".key", prefix + ".crt", filepath.Join(filepath.Dir(prefix), "ca.crt")}, nil
+	return filesAt(prefix), nil
 }
 
 func issue(e *cli.Env, cmd *cobra.Command, c *client.Client, req *vaultpb.IssueCertificateRequest, files Files) error {
 	reply, _, err := SignInto(cmd, c, req, files)
 	if err != nil {
 		return err
+	}
+	if err := files.writeAddresses(e.Addresses()); err != nil {
+		e.Say("warning: the cluster's addresses are not in the folder, so --take-over will need --addr: %v", err)
 	}
 	o := cli.Object{{Name: "key", Value: files.Key}, {Name: "certificate", Value: files.Certificate}, {Name: "ca", Value: files.CA}}
 	o = append(o, cli.Message(reply.GetRecord().ProtoReflect())...).With("index", reply.GetIndex())
@@ -310,6 +314,8 @@ func issue(e *cli.Env, cmd *cobra.Command, c *client.Client, req *vaultpb.IssueC
 	for line := range strings.Lines(cli.Exports(strings.Join(e.Addresses(), ","), files.CA, files.Certificate, files.Key)) {
 		e.Say("  %s", strings.TrimSuffix(line, "\n"))
 	}
+	e.Say("a person instead takes it over on their own computer, which replaces the key that you have seen:")
+	e.Say("  %s", suggest.Command("conclave context add %s --take-over %s", cmp.Or(e.ContextName(), "default"), files.takeOverArgument()))
 	tellOthers(e, cmd, c, reply.GetRecord())
 	return nil
 }

@@ -1,4 +1,4 @@
-package access
+package credentials
 
 import (
 	"cmp"
@@ -25,15 +25,24 @@ func contextCommand(e *cli.Env) *cobra.Command {
 
 func contextAdd(e *cli.Env) *cobra.Command {
 	var replace bool
-	var passphraseFile string
+	var passphraseFile, folder string
 	c := &cobra.Command{
-		Use: "add NAME", Short: "Save a context from flags, or from the environment", Args: cobra.ExactArgs(1),
+		Use: "add NAME", Short: "Save a context from flags, the environment or an issued folder", Args: cobra.ExactArgs(1),
 		Long: `Save --addr and --cacert under a name, with --cert and --key, with --token-file, or with no credentials if you use conclave
 login. Without any of these flags, save the environment variables of the same names.
 
-The files are checked but not copied, and no node is called. The context becomes current if no other one is.`,
-		Example: "  conclave context add prod --addr 10.0.0.1:7443 --cacert ca.crt --cert ada.crt --key ada.key",
-		RunE: func(_ *cobra.Command, args []string) error {
+The files are checked but not copied, and no node is called. The context becomes current if no other one is.
+
+--take-over is for the folder that an administrator gave you from conclave client-cert issue. It calls the cluster, gets a certificate
+for a new private key, and keeps both in your own directory. It then revokes the folder's certificate, and every certificate and
+token of your role and name that was made with a copy of it. Your other credentials stay valid, and are listed. If the command is
+interrupted, run it again. --addr replaces the addresses in the folder.`,
+		Example: "  conclave context add prod --take-over ben/\n" +
+			"  conclave context add prod --addr 10.0.0.1:7443 --cacert ca.crt --cert ada.crt --key ada.key",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if folder != "" {
+				return takeOver(e, cmd, args[0], folder, replace)
+			}
 			given, err := e.GivenContext(args[0])
 			if err != nil {
 				return err
@@ -44,8 +53,7 @@ The files are checked but not copied, and no node is called. The context becomes
 			}
 			return changeContexts(e, func(all *cli.Contexts) error {
 				if _, err := all.Get(given.Name); err == nil && !replace {
-					return kind.New(kind.AlreadyExists, "context "+given.Name+" already exists",
-						map[string]string{kind.MetaTry: "another name, or --replace"})
+					return contextExists(given.Name)
 				}
 				all.Current = cmp.Or(all.Current, given.Name)
 				return all.Put(given)
@@ -54,7 +62,14 @@ The files are checked but not copied, and no node is called. The context becomes
 	}
 	c.Flags().BoolVar(&replace, "replace", false, "replace the context if it exists")
 	c.Flags().StringVar(&passphraseFile, "key-passphrase-file", "", "`file` with the passphrase of an encrypted --key")
+	c.Flags().StringVar(&folder, "take-over", "",
+		"`folder` from conclave client-cert issue, or a certificate in it; its key is replaced, and its certificate is revoked")
+	c.MarkFlagsMutuallyExclusive("take-over", "key-passphrase-file")
 	return c
+}
+
+func contextExists(name string) error {
+	return kind.New(kind.AlreadyExists, "context "+name+" already exists", map[string]string{kind.MetaTry: "another name, or --replace"})
 }
 
 // checkContext makes a client of a context, so that a wrong file or address is reported when it is typed.
