@@ -47,14 +47,12 @@ func TestATopicWithArgumentsSuggestsTheCommand(t *testing.T) {
 		"tokens -- revoke":               "try: conclave token revoke,",
 		"tokens bogus":                   "try: conclave token,",
 		"tokens --bogus":                 "unknown flag",
-		"help tokens revoke":             "try: conclave token revoke,",
 		"classes list":                   "try: conclave class list,",
 		"hot-wallet list":                "try: conclave wallet list, conclave help wallets\n",
 		"audit verify FILE":              "conclave log verify,",
 		"policy apply FILE":              "try: conclave apply,",
 		"certificates revoke NAME":       "conclave client-cert revoke,",
 		"options bogus":                  "try: conclave help options\n",
-		"help key delete":                "try: conclave key destroy\n",
 	} {
 		if got := ask(t, nil, line); got.code != 2 || got.stdout != "" || !strings.Contains(got.stderr, want) {
 			t.Errorf("conclave %s: exit %d, %q; want %q", line, got.code, got.stderr, want)

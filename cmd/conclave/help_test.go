@@ -56,6 +56,14 @@ func TestHelpSearchesTheManual(t *testing.T) {
 			t.Errorf("no result for %q mentions %q:\n%s", c.words, c.finds, got.stdout)
 		}
 	}
+	for words, first := range map[string]string{
+		"tokens revoke": "token revoke", "key delete": "key destroy", "first cluster": "first-cluster",
+	} {
+		got := ask(t, nil, "help "+words)
+		if hit, _, _ := strings.Cut(got.stdout, "\n\n"); got.code != 2 || !strings.HasSuffix(hit, "conclave help "+first) {
+			t.Errorf("conclave help %s does not begin with %s: %+v", words, first, got)
+		}
+	}
 	for _, words := range []string{"xyzzy", "?", "/", "\x1b\xff"} {
 		if got := ask(t, nil, "help "+words); got.code != 2 || got.stdout != "" || !strings.HasSuffix(got.stderr, "conclave help topics\n") {
 			t.Errorf("conclave help %q: %+v", words, got)

@@ -181,7 +181,7 @@ func (e *Env) addTopics(root *cobra.Command, wide int) {
 		case found.HasSubCommands() && !takesArguments(found):
 			refusal = needsSubcommand(found, rest)
 		}
-		switch hits := search(all, args); {
+		switch hits := search(meantCommands(root, refusal), all, args); {
 		case len(hits) > 0:
 			e.showHelp(listHits(hits, wide))
 			if refusal != nil {
