@@ -56,3 +56,12 @@ func TestApplyNotesDamageAndHasTheSameResult(t *testing.T) {
 		t.Errorf("after a restart: %v", err)
 	}
 }
+
+func comparableDigest(t *testing.T, s *fsm.State) [32]byte {
+	t.Helper()
+	digest, err := s.ComparableDigest(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return digest
+}

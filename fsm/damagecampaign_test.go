@@ -171,12 +171,3 @@ func (b bitTrial) compare(healthy, damaged *fsm.State) outcome {
 	}
 	return unchanged
 }
-
-func comparableDigest(t *testing.T, s *fsm.State) [32]byte {
-	t.Helper()
-	digest, err := s.ComparableDigest(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return digest
-}

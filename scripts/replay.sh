@@ -40,7 +40,7 @@ build() {
   [ ! -d "$2/internal" ] || cp -R "$2/internal" "$work/$1" # releases before 0.5 have none
   cp fsm/transcript_test.go fsm/testdata/replay/*.go "$work/$1/fsm"
   rm -f "$work/$1/fsm/released_test.go" # it would only record the corpora again
-  rm -f "$work/$1"/fsm/{replay,replay_*,urgency}_test.go # they need packages that the copy lacks
+  rm -f "$work/$1"/fsm/{damagecampaign,replay,replay_*,urgency}_test.go # they need packages that the copy lacks
   rm -f "$work/$1/fsm/main_test.go" # the recorder has a TestMain of its own
   sed -i -E 's/^func \(m \*Machine\) (Apply|ApplyAlone)\(/func (m *Machine) unobserved\1(/' "$work/$1/fsm/machine.go"
   sed -i '/t\.Skip("slow/d' "$work/$1"/fsm/*_test.go # -short only shortens the property tests here; $skip says what is left out
