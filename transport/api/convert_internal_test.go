@@ -59,6 +59,7 @@ func conversions() map[string]conversion {
 		return addCalendar(addUses(&vaultpb.Key{Versions: []*vaultpb.KeyVersion{versionToPB(*version)}}, inUse), calendar).GetVersions()[0]
 	}
 	chain.Master.Backup = make([]byte, fsm.HybridBackupKeySize)
+	forWarnings := map[string]string{"Keeps": "why says so", "Releases": "why says so", "Fate": "a request's warnings have it"}
 	return map[string]conversion{
 		"limit":  {limit, func() proto.Message { return limitToPB(*limit) }, nil, nil},
 		"holder": {holder, func() proto.Message { return holderToPB(*holder) }, nil, nil},
@@ -124,20 +125,18 @@ func conversions() map[string]conversion {
 			"revoked": {"RevokedAt"}, "revoked_index": {"RevokedAt"}, "key_sha256": {"Key"}, "issued_by": {"By"}, "issued_with": {"With"},
 		},
 			map[string]string{"IssuedAt": "the log has it", "Token": "tokens have a list of their own", "Addresses": "the alert names them"}},
-		"checkpoint": {checkpoint, func() proto.Message { return checkpointToPB(*checkpoint) }, nil, nil},
-		"proven":     {proven, func() proto.Message { return provenToPB(*proven) }, nil, nil},
-		"record":     {stored, func() proto.Message { return recordToPB(*stored) }, nil, nil},
-		"head":       {head, func() proto.Message { return headToPB(*head) }, nil, nil},
-		"roster":     {roster, func() proto.Message { return rosters.Message(*roster) }, map[string][]string{"restart_within": {"Restart"}}, nil},
-		"step":       {step, func() proto.Message { return stepToPB(*step) }, nil, nil},
-		"deal":       {deal, func() proto.Message { return dealToPB(deal) }, nil, map[string]string{"Former": "only nodes need it", "Rewrapper": "only nodes need it"}},
-		"verdict":    {verdict, func() proto.Message { return verdictToPB(*verdict) }, nil, map[string]string{"Index": internal, "Refusals": inMinutes, "Refusal": inMinutes}},
-		"answer":     {answer, func() proto.Message { return nodeVerdictToPB(*answer) }, nil, nil},
-		"budget":     {budget, func() proto.Message { return budgetToPB(*budget) }, nil, nil},
-		"approval":   {approval, func() proto.Message { return approvalToPB(*approval) }, nil, nil},
-		"effect": {effect, func() proto.Message { return effectToPB(*effect) }, nil, map[string]string{
-			"Keeps": "why says so", "Releases": "why says so", "Fate": "the warnings of a request have it",
-		}},
+		"checkpoint":  {checkpoint, func() proto.Message { return checkpointToPB(*checkpoint) }, nil, nil},
+		"proven":      {proven, func() proto.Message { return provenToPB(*proven) }, nil, nil},
+		"record":      {stored, func() proto.Message { return recordToPB(*stored) }, nil, nil},
+		"head":        {head, func() proto.Message { return headToPB(*head) }, nil, nil},
+		"roster":      {roster, func() proto.Message { return rosters.Message(*roster) }, map[string][]string{"restart_within": {"Restart"}}, nil},
+		"step":        {step, func() proto.Message { return stepToPB(*step) }, nil, nil},
+		"deal":        {deal, func() proto.Message { return dealToPB(deal) }, nil, map[string]string{"Former": "only nodes need it", "Rewrapper": "only nodes need it"}},
+		"verdict":     {verdict, func() proto.Message { return verdictToPB(*verdict) }, nil, map[string]string{"Index": internal, "Refusals": inMinutes, "Refusal": inMinutes}},
+		"answer":      {answer, func() proto.Message { return nodeVerdictToPB(*answer) }, nil, nil},
+		"budget":      {budget, func() proto.Message { return budgetToPB(*budget) }, nil, nil},
+		"approval":    {approval, func() proto.Message { return approvalToPB(*approval) }, nil, nil},
+		"effect":      {effect, func() proto.Message { return effectToPB(*effect) }, nil, forWarnings},
 		"link":        {link, func() proto.Message { return linkToPB(*link) }, nil, nil},
 		"destruction": {destruction, func() proto.Message { return destructionToPB(destruction) }, nil, nil},
 		"receipt":     {receipt, func() proto.Message { return receiptToPB(*receipt) }, nil, nil},
