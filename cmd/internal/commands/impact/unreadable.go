@@ -32,6 +32,26 @@ func WarnIfRefused(e *cli.Env, err error, question string) {
 	}
 }
 
+// releasedVersions names the kept versions that a longer data lifetime releases. A lifetime has no other effect on a kept version.
+func releasedVersions(check *vaultpb.CheckClassReply, read func(name string) *vaultpb.Key) (names []string) {
+	var k *vaultpb.Key
+	for _, effect := range check.GetFollows() {
+		if effect.GetControl() != "data_lifetime" {
+			continue
+		}
+		if k.GetName() != effect.GetKey() { // the effects on a key follow each other
+			k = read(effect.GetKey())
+		}
+		kept := func(v *vaultpb.KeyVersion) bool {
+			return v.GetVersion() == effect.GetVersion() && v.GetFinish().GetKeptFor() != ""
+		}
+		if slices.ContainsFunc(k.GetVersions(), kept) {
+			names = append(names, fmt.Sprintf("%s version %d", effect.GetKey(), effect.GetVersion()))
+		}
+	}
+	return names
+}
+
 // WarnOfClassEffects says which versions a change of class stops from decrypting at once and for whom, and which it will destroy.
 func WarnOfClassEffects(ctx context.Context, e *cli.Env, c *client.Client, check *vaultpb.CheckClassReply) {
 	ctx, cancel := context.WithTimeout(ctx, advice.ManyPatience)
@@ -45,6 +65,13 @@ func WarnOfClassEffects(ctx context.Context, e *cli.Env, c *client.Client, check
 		if endsDecryption(effect.GetControl()) {
 			ended[effect.GetKey()] = append(ended[effect.GetKey()], effect.GetVersion())
 		}
+	}
+	read := func(name string) *vaultpb.Key {
+		reply, _ := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: name}) // a failure loses only the warning
+		return reply.GetKey()
+	}
+	if released := releasedVersions(check, read); len(released) > 0 {
+		e.Say("warning: the longer data lifetime releases kept versions, which can then be destroyed: %s", someNames(released))
 	}
 	if len(doomed) > 0 {
 		e.Say("warning: %s, beginning with %s", advice.ClassDestroys, someNames(doomed))
