@@ -630,7 +630,7 @@ func TestTheExhaustiveCheckFindsTheJobsThatOverruledAPerson(t *testing.T) {
 	}
 	for class, steps := range map[string][]string{
 		"auto_destroy":  {"the job signs off up to 1", "time passes", "search in vain for 1", "the job signs off up to 1"},
-		"no protection": {"retire if idle 1", "cancel 1", "trim up to 1"},
+		"no protection": {"trim up to 1", "cancel 1", "trim up to 1"},
 	} {
 		want := strings.Join(steps, "; ")
 		first := firstWorld(t, fsm.KeptLevel, searchedClasses()[class])

@@ -13,7 +13,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 seed=${CONCLAVE_SEED:-1}
 
 # These tests measure, or search through millions of states.
-skip='TestReplayOfAnotherBuild|TestNoWayRoundAStop|TestLimitOfRequests'
+skip='TestReplayOfAnotherBuild|TestNoWayRoundAStop|TestLimitOfRequests|TestTheExhaustiveCheckFindsTheJobsThatOverruledAPerson'
 # This one falsifies counters that no snapshot holds, so no build can replay its entries.
 skip+='|TestNoFullTableStopsAWayOut'
 # These apply the same few commands many thousand times, and take longer than all others together.
