@@ -60,6 +60,7 @@ func (l *Leases) grant(r lease.Renew) (lease.Grant, error) {
 	}
 	r.Available = r.Available && l.longest() == lease.Available
 	r.Judged = l.judge(r.History)
+	r.JudgedAt = l.cfg.Applied()
 	told, disagreed := table.Refused(r.Node, r.Boot), table.Disagrees(r.Node)
 	grant, err := table.Renew(r, l.cfg.Floor)
 	if errors.Is(err, lease.ErrOlderTwin) && !told { // once for each, or those of two nodes would fill the log in turns

@@ -12,7 +12,7 @@ func (b *board) judged(node string, applied uint64, j lease.Judgement) error {
 	b.t.Helper()
 	h := b.holders[node]
 	r := h.Renew(fixed(2), fixed(applied))
-	r.Judged = j
+	r.Judged, r.JudgedAt, r.History.Index = j, applied, applied
 	g, err := b.table.Renew(r, fixed(b.floor))
 	if err != nil {
 		return err
@@ -40,6 +40,24 @@ func TestAnotherHistory(t *testing.T) {
 	}
 	if err := b.judged("n3", 5, lease.Disagrees); !errors.Is(err, lease.ErrOutvoted) || b.holders["n3"].Lease().Valid() {
 		t.Errorf("with another one again: %v", err)
+	}
+}
+
+// One wrong bit can make a leader apply an entry in another way than all followers.
+func TestOnlyVotersThatHaveReachedTheDifferenceOutvoteANode(t *testing.T) {
+	b := newBoard(t, "n1", "n2", "n3")
+	b.settle(5, "n1", "n2", "n3")
+	if err := b.judged("n1", 6, lease.Agrees); err != nil {
+		t.Fatal(err)
+	}
+	if err := b.judged("n2", 6, lease.Disagrees); !errors.Is(err, lease.ErrDisputed) {
+		t.Errorf("while n3 has not reported that entry: %v", err)
+	}
+	if err := b.judged("n3", 6, lease.Agrees); err != nil {
+		t.Fatal(err)
+	}
+	if err := b.judged("n2", 7, lease.Disagrees); !errors.Is(err, lease.ErrOutvoted) {
+		t.Errorf("after n3 has sided with the leader: %v", err)
 	}
 }
 

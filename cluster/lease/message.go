@@ -31,6 +31,7 @@ type Renew struct {
 	Whole       bool          // whether raft's storage has all that the node had acknowledged: without that it gives no vote
 	History     History       // what the node has made of the log
 	Judged      Judgement     `cbor:"-"` // of History, by the granter; not the holder's word
+	JudgedAt    uint64        `cbor:"-"` // the index that the granter had applied by then
 }
 
 // History is what a node has made of the log, by one of its states. Nothing here looks into it.

@@ -58,6 +58,8 @@ type standing struct {
 	agrees      bool          // its latest process has this leader's history, with all that earlier leaders forbade
 	disagrees   bool          // its history is not this leader's
 	differing   string        // the process that last showed that; its successor may have another disk
+	agreedAt    uint64        // the index of the latest history that was this leader's
+	differsAt   uint64        // an index at which the history of that process already differed
 }
 
 // boot is one process of a node. Two are kept apart because a delayed message of the earlier one must not vouch for the later.
@@ -194,9 +196,12 @@ func (t *Table) judge(r Renew) (outvoted bool) {
 	s := t.nodes[r.Node]
 	switch {
 	case r.Judged == Disagrees:
+		if !s.disagrees || s.differing != r.Boot {
+			s.differsAt = min(r.History.Index, r.JudgedAt)
+		}
 		s.agrees, s.disagrees, s.differing = false, true, r.Boot
 	case r.Judged == Agrees && r.Applied >= t.inherited:
-		s.agrees, s.disagrees = true, false
+		s.agrees, s.disagrees, s.agreedAt = true, false, r.History.Index
 	}
 	others := 0
 	for _, v := range t.voters {
@@ -205,6 +210,18 @@ func (t *Table) judge(r Renew) (outvoted bool) {
 		}
 	}
 	return others > len(t.voters)/2
+}
+
+// majorityAgreedAt reports whether most voters have shown this leader's history at an index or later. Their earlier word says nothing
+// about an entry that the leader alone has applied wrongly, and the first healthy node to report that entry would be stopped for good.
+func (t *Table) majorityAgreedAt(index uint64) bool {
+	agreeing := 0
+	for _, v := range t.voters {
+		if s := t.nodes[v]; s != nil && s.agrees && s.agreedAt >= index {
+			agreeing++
+		}
+	}
+	return agreeing > len(t.voters)/2
 }
 
 // Disagrees reports whether a node's history is another than this leader's.
@@ -373,7 +390,8 @@ func (t *Table) grant(r Renew, b *boot, now time.Duration, floor uint64) Grant {
 	}
 	anchor, ok := t.anchor()
 	if s := t.nodes[r.Node]; s.disagrees {
-		g.Outvoted, g.Disputed = ok && s.differing == r.Boot, !ok // nobody knows yet who is wrong, and nobody is given anything
+		decided := ok && t.majorityAgreedAt(s.differsAt)
+		g.Outvoted, g.Disputed = decided && s.differing == r.Boot, !decided // nobody knows yet who is wrong, and nobody is given anything
 		return g
 	}
 	g.Disputed = !ok && slices.ContainsFunc(t.voters, func(v string) bool { s := t.nodes[v]; return s != nil && s.disagrees })

@@ -36,7 +36,9 @@ func newBoard(t *testing.T, voters ...string) *board {
 func (b *board) renew(node string, applied uint64) lease.Grant {
 	b.t.Helper()
 	h := b.holders[node]
-	g, err := b.table.Renew(h.Renew(fixed(2), fixed(applied)), fixed(b.floor))
+	r := h.Renew(fixed(2), fixed(applied))
+	r.History.Index = applied
+	g, err := b.table.Renew(r, fixed(b.floor))
 	if err != nil {
 		b.t.Fatal(err)
 	}
