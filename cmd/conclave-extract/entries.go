@@ -54,7 +54,8 @@ func selectEntries(state *offline.State, names []string) ([]*extractedVersion, e
 	}
 	for _, name := range names {
 		if !found[name] {
-			return nil, fmt.Errorf("the backup has no key %q; to list its keys, name none and leave out --out", name)
+			return nil, fmt.Errorf("the backup has no key %q (a folder ends with a slash); to list its keys, name none and leave out --out",
+				name)
 		}
 		if !usable[name] {
 			return nil, fmt.Errorf("%q was destroyed, so only an earlier backup has its material", name)

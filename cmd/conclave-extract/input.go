@@ -119,6 +119,7 @@ func (e *extraction) passphrasesFor(path string, fromFiles []string) iter.Seq[st
 			if err != nil || !yield(string(typed)) {
 				return
 			}
+			e.say("that passphrase does not open the file")
 		}
 	}
 }

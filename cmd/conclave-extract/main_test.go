@@ -183,6 +183,18 @@ func TestDamageIsNamedAndSkipped(t *testing.T) {
 	}
 }
 
+func TestAnotherDigestIsReported(t *testing.T) {
+	s := release7.copyBackup(t)
+	backup := s.read("cluster.backup")
+	const member = `"state_digest": "`
+	backup[bytes.Index(backup, []byte(member))+len(member)] = 'x'
+	s.write("cluster.backup", backup)
+	var out bytes.Buffer
+	if code := run(s.arguments(), &out, &out); code == exitOK || !strings.Contains(out.String(), "do not have the digest") {
+		t.Errorf("exit code %d:\n%s", code, &out)
+	}
+}
+
 func TestCompanionFiles(t *testing.T) {
 	s := release7.copyBackup(t)
 	checked(0, os.Rename(s.path("cluster.increment"), s.path("elsewhere")))

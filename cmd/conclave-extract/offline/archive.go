@@ -186,7 +186,12 @@ func (a *Archive) Open(shares []Share) (*State, error) {
 		return nil, errors.New("its state has an unknown format; use the program of the release that wrote it")
 	}
 	s := &State{base: a.manifest, newest: a.manifest, master: m, keys: map[string]*Key{}}
-	s.addRecords(text[len(snapshotMagic):len(text)-trailerSize], a.damaged)
+	records := text[len(snapshotMagic) : len(text)-trailerSize]
+	s.addRecords(records, a.damaged)
+	// A node of release 0.7 or earlier gave a record that was damaged in its memory a good checksum.
+	if digest := stateDigest(records); digest != "" && digest != a.manifest.Digest {
+		a.damaged("its records do not have the digest in its manifest, so a key's name, kind or state may be wrong")
+	}
 	return s, nil
 }
 

@@ -2,9 +2,11 @@ package offline
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"github.com/fxamacker/cbor/v2"
 )
@@ -54,6 +56,32 @@ func (s *State) addRecords(text []byte, damaged func(problem string)) {
 		}
 		text = text[frameSize+len(body):]
 	}
+}
+
+// stateDigest returns the digest of a snapshot's records, in hexadecimal. It is empty if a record is not intact.
+func stateDigest(text []byte) string {
+	var before, keys, destroyed, after []byte
+	for len(text) > 0 {
+		body := intactBody(text)
+		if body == nil {
+			return ""
+		}
+		record := text[:frameSize+len(body)]
+		switch kind := body[0]; {
+		case kind < keyKind:
+			before = append(before, record...)
+		case kind == keyKind:
+			sum := sha256.Sum256(record)
+			keys = append(keys, sum[:]...)
+		case kind == destroyedKind:
+			destroyed = append(destroyed, body[1:]...)
+		default:
+			after = append(after, record...)
+		}
+		text = text[len(record):]
+	}
+	ofDestroyed := sha256.Sum256(destroyed)
+	return fmt.Sprintf("%x", sha256.Sum256(slices.Concat([]byte(field("conclave/v1/state digest")), before, keys, ofDestroyed[:], after)))
 }
 
 type stateHeader struct {
