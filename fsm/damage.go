@@ -38,11 +38,21 @@ func (s *State) CheckRecords() error {
 // such as those of a public key. Damage to other records does not matter.
 func (s *State) CheckKey(name KeyName) error {
 	stored, lives := s.keys.Get(name)
+	if !lives {
+		stored = s.byName.misnamed(name)
+	}
 	var f frame
-	if lives && !s.checkKey(stored, f.sumOfKey(stored.record())) {
-		return fmt.Errorf("%w: %s", ErrDamaged, describeKey(stored))
+	if stored != nil && !s.checkKey(stored, f.sumOfKey(stored.record())) {
+		return fmt.Errorf("%w: that of key %q", ErrDamaged, name)
 	}
 	return nil
+}
+
+// checkMisnamedKey runs when a name was not found. A key whose name is damaged would otherwise seem never to have existed.
+func (s *State) checkMisnamedKey(name KeyName) {
+	if s.byName.misnamed(name) != nil {
+		_ = s.CheckKey(name) // it notes the damage
+	}
 }
 
 // sumOfKey wipes the frame afterwards, because its buffer may outlive the key's destruction.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"unique"
 	"unsafe"
+	"weak"
 )
 
 // onPurpose has the damage flags of the machines in which a test has changed a record.
@@ -17,6 +18,15 @@ func ExpectDamage(s *State) { onPurpose.Store(s.damage, true) }
 func damagedOnPurpose(s *State) bool {
 	_, found := onPurpose.Load(s.damage)
 	return found
+}
+
+// DamageName changes a key's name, both in its record and in the tree, which share those bytes.
+func DamageName(s *State, name KeyName) {
+	ExpectDamage(s)
+	k, _ := s.keys.Delete(name)
+	k.name = KeyName(flippedText(string(name), 0))
+	k.lent = weak.Pointer[Key]{}
+	s.keys.Set(k.name, k)
 }
 
 // These are the targets of FlipBit that have checksums. The master's record is part of the header, so no kind has its number.

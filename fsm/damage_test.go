@@ -65,3 +65,16 @@ func comparableDigest(t *testing.T, s *fsm.State) [32]byte {
 	}
 	return digest
 }
+
+func TestLookingForAKeyWithADamagedNameNotesTheDamage(t *testing.T) {
+	s := cluster(t, true)
+	s.must(fsm.CreateKey{ID: fsm.KeyID(uuid("k")), Name: "pay", Algorithm: "ed25519", Material: material(1)})
+	state := restored(t, snapshot(t, s.m.State())).State()
+	fsm.DamageName(state, "pay")
+	if state.KeyRecord("absent") != nil || state.Damage() != nil {
+		t.Fatalf("another name finds the damage: %v", state.Damage())
+	}
+	if state.KeyRecord("pay") != nil || state.Damage() == nil || !errors.Is(state.CheckKey("pay"), fsm.ErrDamaged) {
+		t.Errorf("the damage is %v, and the key's check says %v", state.Damage(), state.CheckKey("pay"))
+	}
+}

@@ -67,6 +67,22 @@ func (x *keyIndex) find(name KeyName) (place uint32, k *storedKey) {
 	}
 }
 
+// misnamed returns the key that was stored under a name with this name's hash, if it has another name. It is nil if there is none.
+func (x *keyIndex) misnamed(name KeyName) *storedKey {
+	slots, tag := *x.places.slots.Load(), x.places.tag(name)
+	for i := tag; ; i++ {
+		s := slot(slots[i&uint64(len(slots)-1)].Load())
+		if s == 0 {
+			return nil
+		}
+		if s.tag() == tag && s.place() < x.n {
+			if k := x.at(s.place()); k != nil && k.name != name {
+				return k
+			}
+		}
+	}
+}
+
 func (x *keyIndex) at(place uint32) *storedKey {
 	return x.root.at[way(place, 4)].at[way(place, 3)].at[way(place, 2)].at[way(place, 1)].at[way(place, 0)]
 }

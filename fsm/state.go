@@ -341,6 +341,7 @@ func (s *State) KeyRecord(name KeyName) *Key {
 	if k, living := s.keys.Get(name); living {
 		return k.record()
 	}
+	s.checkMisnamedKey(name)
 	return s.tombstones.key(name)
 }
 

@@ -133,7 +133,22 @@ func (d *door) answer(ctx context.Context, r request, do func(context.Context) e
 	}()
 	err = d.attend(c, &r, do)
 	d.observeMisuse(c, &r, err)
-	return d.explain(err)
+	return d.explain(d.blameDamage(r.subject, err))
+}
+
+// blameDamage replaces the answer that a key does not exist, or is not the caller's, if this node's record of the key is damaged.
+// The client then tries another node. A healthy node does no work here, so that its timing does not tell which keys exist.
+func (d *door) blameDamage(subject string, err error) error {
+	if err == nil || d.state == nil || d.state().Damage() == nil {
+		return err
+	}
+	if !errors.Is(err, guard.ErrNotFound) && !errors.Is(err, policy.ErrDenied) {
+		return err
+	}
+	if damage := d.state().CheckKey(fsm.KeyName(subject)); damage != nil {
+		return fmt.Errorf("node %s: %w; call another node, and see: conclave help state-damaged", d.node, damage)
+	}
+	return err
 }
 
 // attend settles who calls and what they demand, and then calls do. The error is not explained yet.

@@ -11,11 +11,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unsafe"
 
 	"github.com/conclave-vault/conclave/cmd/internal/node/config"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/internal/seed"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/health/alert"
 )
@@ -217,4 +220,34 @@ func (w *world) tryOneWrongBit(r *rand.Rand, healthy *process, name fsm.KeyName,
 	if err := uses[0](w, repaired.vault.Crypto, healthy.vault.Crypto, name); err != nil {
 		w.t.Errorf("%s, part %d, bit %d, after the restart: %v", name, part, bit, err)
 	}
+}
+
+// A wrong bit in a key's name makes the leader refuse an entry that all followers accept.
+func TestADamagedLeaderStopsNoHealthyNode(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		w.persistent = true
+		leader := w.unsealed(3)
+		w.create(leader, "payments", hsm.Ed25519)
+		w.settled()
+		synctest.Wait()
+		w.damagedOnPurpose = true
+		*unsafe.StringData(string(leader.replica.State().KeyRecord("payments").Name)) ^= 1 //nolint:gosec // the wrong bit
+
+		conn := w.dial(leader)
+		_, err := vaultpb.NewCryptoClient(conn).Sign(w.ctx(), &vaultpb.SignRequest{Name: "payments", Data: []byte("m")})
+		if kind.Of(kind.Received(err)) != kind.Unavailable || !strings.Contains(err.Error(), "state-damaged") {
+			t.Errorf("a client is not sent to another node: %v", err)
+		}
+		w.must(conn.Close())
+
+		_, _, _ = w.node("n2").vault.Keys.Rotate(w.ctx(), w.admin, request(), "payments", time.Time{}, false) // the damaged leader answers
+		w.within(time.Minute, "the leader reports its damage", leader.raises(alert.StateDamaged))
+		w.within(time.Minute, "the healthy nodes sign", func() bool {
+			return !leader.cluster.IsLeader() && w.signs(w.node("n2"), "payments") && w.signs(w.node("n3"), "payments")
+		})
+		w.stop(leader.id)
+		repaired := w.start(leader.id)
+		w.within(time.Minute, "the restarted node signs", func() bool { return w.signs(repaired, "payments") })
+	})
 }

@@ -20,6 +20,9 @@ var errWaiverNotAsked = errors.New("the custodians answered a request that does 
 // readState says what to do about a backup that its node wrote from damaged memory.
 func readState(content *backup.Content) (*fsm.State, error) {
 	state, err := content.State()
+	if errors.Is(err, fsm.ErrSnapshot) {
+		return nil, fmt.Errorf("%w; use another node's backup, or see: conclave help void-backup", err)
+	}
 	if !errors.Is(err, backup.ErrDigest) {
 		return state, err
 	}

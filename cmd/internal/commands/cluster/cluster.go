@@ -64,6 +64,7 @@ func statusCommand(e *cli.Env) *cobra.Command {
 			for _, n := range reply.GetNodes() {
 				n.Standing = advice.StandingWithFitness(n)
 			}
+			reply.ReplicaComparison, reply.ComparingSince = nil, nil // a difference is among the warnings, and doctor shows the rest
 			return e.Print(reply)
 		}),
 	}

@@ -285,7 +285,10 @@ func (d deployment) approvals() finding {
 // alerts leaves out requests that wait for approval, which are routine once the requirement for approvals is met.
 func (d deployment) alerts() finding {
 	status := proto.CloneOf(d.status)
-	status.Alerts = slices.DeleteFunc(status.GetAlerts(), func(a *vaultpb.Alert) bool { return a.GetName() == "approvals-waiting" })
+	status.Alerts = slices.DeleteFunc(status.GetAlerts(), func(a *vaultpb.Alert) bool {
+		// The requirement replicas judges a comparison that has just ended, which the alert follows only some seconds later.
+		return a.GetName() == "approvals-waiting" || (a.GetName() == "replicas-differ" && d.compared != nil)
+	})
 	c := checkup{host: host{now: func() time.Time { return d.now }}}
 	if r := c.alerts(status); r.Status != OK {
 		return missing("%s", r.Found)
