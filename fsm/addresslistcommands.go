@@ -10,14 +10,14 @@ import (
 
 // Sizes of the changes of address lists.
 const (
-	// MaxChangedAddresses are in one ChangeAddressList. They fit into a request for approval, and into an event.
+	// MaxChangedAddresses bounds one ChangeAddressList, so that its addresses fit into a request for approval and into an event.
 	MaxChangedAddresses = 250
-	// MaxStagedAddresses are in one StageAddresses. A request to the API has at most 4096 items.
+	// MaxStagedAddresses bounds one StageAddresses, because a request to the API has at most 4096 items.
 	MaxStagedAddresses = 4000
 )
 
 // ChangeAddressList adds addresses to a list or removes them, and creates the list if it is new. Adding to an allow list, or removing from
-// a deny list, needs the approvers of every wallet that uses it. The opposite takes effect like a revocation.
+// a deny list, needs the approvers of every wallet that uses the list. The opposite changes take effect like a revocation.
 type ChangeAddressList struct {
 	Name      string   `cbor:"1,keyasint,omitempty"`
 	Kind      ListKind `cbor:"2,keyasint,omitzero"`
@@ -26,11 +26,12 @@ type ChangeAddressList struct {
 	// Staged and Count stand for the staged addresses, in place of Addresses: see AddressLists.Hash.
 	Staged [32]byte `cbor:"5,keyasint,omitzero"`
 	Count  uint32   `cbor:"6,keyasint,omitempty"`
-	Delete bool     `cbor:"7,keyasint,omitempty"` // the whole list, which no wallet may use
+	Delete bool     `cbor:"7,keyasint,omitempty"` // deletes the whole list; refused while a wallet uses it
 	Reason string   `cbor:"8,keyasint,omitempty"`
 }
 
-// StageAddresses is one piece of a large change that needs approvers. It has no effect until a ChangeAddressList names the hash of all.
+// StageAddresses uploads one piece of a large change that needs approvers. The piece has no effect until a ChangeAddressList names
+// the hash of all staged addresses.
 type StageAddresses struct {
 	Name      string   `cbor:"1,keyasint,omitempty"`
 	Kind      ListKind `cbor:"2,keyasint,omitzero"`
@@ -41,7 +42,8 @@ type StageAddresses struct {
 func (c ChangeAddressList) concerns(_ *State, r *Resource) { r.Name = KeyName(c.Name) }
 func (c StageAddresses) concerns(_ *State, r *Resource)    { r.Name = KeyName(c.Name) }
 
-// basis is not the list's contents, or every address that a sanctions feed adds would close the requests that wait.
+// basis returns the index at which the list was created. It leaves out the list's contents, because otherwise every address that a
+// sanctions feed adds would close the pending requests.
 func (c ChangeAddressList) basis(s *State) any {
 	return cmp.Or(s.AddressLists().Get(c.Name), &AddressList{}).Created
 }
@@ -51,7 +53,7 @@ func (c ChangeAddressList) Loosens() bool { return c.Remove == c.Kind.Deny }
 
 func (c ChangeAddressList) urgent() bool { return !c.Loosens() && !c.Delete }
 
-// openList returns a copy of the list that a command is about, or a new one.
+// openList validates a command's arguments, and returns a copy of the named list, or a new list if none has that name.
 func (x *execution) openList(name string, kind ListKind, addresses []string, most int) (AddressList, error) {
 	l := cmp.Or(x.state.AddressLists().Get(name), &AddressList{Name: name, Kind: kind, Created: x.index})
 	switch {
@@ -69,7 +71,7 @@ func (x *execution) openList(name string, kind ListKind, addresses []string, mos
 	return *l, nil
 }
 
-// roomToList refuses more addresses than a list, or its staged change, can hold.
+// roomToList returns an error if the added addresses would exceed the limit of one list or staged change, or that of all lists.
 func (s *State) roomToList(name string, has uint32, more, moreInAll int) error {
 	if n := int(has) + more; n > MaxListed {
 		return refuse(CodeLimit, "address list %s would have %d addresses; the limit is %d", name, n, MaxListed)
@@ -80,7 +82,7 @@ func (s *State) roomToList(name string, has uint32, more, moreInAll int) error {
 	return nil
 }
 
-// unlist forgets a list's addresses, or its staged ones.
+// unlist deletes all of a list's addresses, or all of its staged addresses.
 func (s *State) unlist(name string, staged bool) {
 	for _, address := range slices.Collect(s.AddressLists().Addresses(name, staged, "")) {
 		s.listed.Delete(listPrefix(name, staged) + address)
@@ -146,7 +148,7 @@ func (c ChangeAddressList) apply(x *execution) error {
 	if err = cmp.Or(err, ValidReason(c.Reason)); err != nil {
 		return err
 	}
-	x.asked = true // a tightening waits for nobody
+	x.asked = true // a tightening needs no approval
 	users := s.AddressLists().Users(c.Name)
 	if c.Delete {
 		return c.delete(x, users)
@@ -179,7 +181,8 @@ func (c ChangeAddressList) apply(x *execution) error {
 	return nil
 }
 
-// changed lists the command's addresses that make a difference.
+// changed returns the addresses that the command really adds or removes. It refuses a staged change that does not match, and a list
+// that would grow too large.
 func (c ChangeAddressList) changed(s *State, l *AddressList) ([]string, error) {
 	ls, all := s.AddressLists(), slices.Compact(slices.Sorted(slices.Values(c.Addresses)))
 	if c.Count > 0 {
@@ -198,7 +201,7 @@ func (c ChangeAddressList) changed(s *State, l *AddressList) ([]string, error) {
 	return all, s.roomToList(c.Name, l.Count, len(all), len(all)-int(c.Count))
 }
 
-// demand asks for what looser rules of each wallet would need.
+// demand asks for the approvals that loosening the rules of each wallet would need.
 func (c ChangeAddressList) demand(x *execution, users []*Wallet) (err error) {
 	const shown = 8
 	var names []KeyName
@@ -220,8 +223,8 @@ func (c ChangeAddressList) demand(x *execution, users []*Wallet) (err error) {
 	return err
 }
 
-// change stores the list, and returns the detail of the event. Only the event of a tightening carries its command, so any other one
-// names the addresses, or their hash.
+// change adds or removes the addresses, stores the list, and returns the detail of the event. Only the event of a tightening carries
+// its command, so the detail of a loosening names the addresses, or their hash.
 func (c ChangeAddressList) change(x *execution, l *AddressList, addresses []string) (detail string) {
 	s := x.state
 	for _, address := range addresses {
@@ -268,7 +271,7 @@ func (c ChangeAddressList) delete(x *execution, users []*Wallet) error {
 	return nil
 }
 
-// replay holds nothing if it fails, because a new epoch holds every wallet.
+// replay repeats a tightening after a restore. It puts no key on hold if that fails, because a new epoch holds every wallet anyway.
 func (c ChangeAddressList) replay(r *restore) Taken {
 	if c.Loosens() || c.Delete {
 		return Taken{}

@@ -9,13 +9,13 @@ import (
 
 // Limits of address lists. An address takes about 200 bytes on each node.
 const (
-	// MaxListed addresses are in one list, and MaxAllListed in all lists and staged changes together.
+	// MaxListed bounds the addresses of one list. MaxAllListed bounds the addresses of all lists and staged changes together.
 	MaxListed    = 100_000
 	MaxAllListed = 1_000_000
 	// MaxAddressLists bounds the lists of a cluster.
 	MaxAddressLists = 1000
 
-	maxListsInRule = 16 // every payment is looked up in each
+	maxListsInRule = 16 // every payment is looked up in each of a rule's lists
 )
 
 // ListKind says what a list is for. It never changes.
@@ -42,7 +42,7 @@ type AddressList struct {
 	Count   uint32   `cbor:"3,keyasint,omitempty" level:"3"`
 	Created uint64   `cbor:"4,keyasint,omitempty" level:"3"` // index
 	Changed uint64   `cbor:"5,keyasint,omitempty" level:"3"` // index
-	// Stage is the label of the change that is staged, and Staged the number of its addresses. A list has at most one.
+	// Stage is the label of the staged change, and Staged is the number of its addresses. A list has at most one staged change.
 	Stage  string `cbor:"6,keyasint,omitempty" level:"3"`
 	Staged uint32 `cbor:"7,keyasint,omitempty" level:"3"`
 }
@@ -52,7 +52,8 @@ type listed struct {
 	ID string `cbor:"1,keyasint,omitempty" level:"3"` // see listPrefix
 }
 
-// listPrefix begins the ids of a list's addresses, or of its staged ones. No name has either separator.
+// listPrefix returns the prefix of the ids of a list's addresses, or of its staged addresses. Prefixes cannot collide, because no
+// list's name contains either separator.
 func listPrefix(list string, staged bool) string {
 	if staged {
 		return list + "+"
@@ -60,13 +61,13 @@ func listPrefix(list string, staged bool) string {
 	return list + " "
 }
 
-// AddressLists answers what lists there are. What its methods return must not be modified.
+// AddressLists is a read-only view of the address lists. What its methods return must not be modified.
 type AddressLists struct{ state *State }
 
 // AddressLists returns the view of the address lists.
 func (s *State) AddressLists() AddressLists { return AddressLists{s} }
 
-// Get finds a list; nil if there is none.
+// Get returns the named list, or nil.
 func (ls AddressLists) Get(name string) *AddressList {
 	l, _ := ls.state.addressLists.Get(name)
 	return l
@@ -75,7 +76,8 @@ func (ls AddressLists) Get(name string) *AddressList {
 // All returns the lists by name.
 func (ls AddressLists) All() []*AddressList { return ls.state.addressLists.Values() }
 
-// Addresses yields a list's addresses, or its staged ones, in the order of their bytes and after an address ("": from the start).
+// Addresses yields a list's addresses, or its staged addresses, in byte order. It starts behind the address after, or at the
+// beginning if after is empty.
 func (ls AddressLists) Addresses(name string, staged bool, after string) iter.Seq[string] {
 	prefix := listPrefix(name, staged)
 	return func(yield func(string) bool) {
@@ -86,7 +88,8 @@ func (ls AddressLists) Addresses(name string, staged bool, after string) iter.Se
 	}
 }
 
-// Hash is SHA-256 of those addresses, each on a line of its own, so that sha256sum gives it too.
+// Hash returns the SHA-256 of a list's addresses, or of its staged addresses. Each address is hashed as one line, so that sha256sum
+// gives the same result.
 func (ls AddressLists) Hash(name string, staged bool) [32]byte {
 	h, line := sha256.New(), []byte(nil)
 	for address := range ls.Addresses(name, staged, "") {
@@ -101,7 +104,7 @@ func (ls AddressLists) has(name, address string) bool {
 	return has
 }
 
-// firstWith is the first of the lists that has an address; empty if none has.
+// firstWith returns the name of the first of the lists that contains the address, or "".
 func (ls AddressLists) firstWith(names []string, address string) string {
 	if i := slices.IndexFunc(names, func(name string) bool { return ls.has(name, address) }); i >= 0 {
 		return names[i]
@@ -109,7 +112,7 @@ func (ls AddressLists) firstWith(names []string, address string) string {
 	return ""
 }
 
-// Users are the wallets whose rules name a list.
+// Users returns the wallets whose rules name the list.
 func (ls AddressLists) Users(name string) (all []*Wallet) {
 	for w := range ls.state.Wallets().All("") {
 		if slices.Contains(w.Rules.DenyLists, name) || slices.Contains(w.Rules.allowLists(), name) {
@@ -140,7 +143,7 @@ func checkListNames(field string, names []string) error {
 	return nil
 }
 
-// fit refuses rules that name a list which is missing, or is for something else.
+// fit refuses rules that name a list which does not exist, or which is of another kind, chain or network.
 func (ls AddressLists) fit(r *WalletRules, a Account) error {
 	for i, name := range slices.Concat(r.DenyLists, r.allowLists()) {
 		switch l, want := ls.Get(name), (ListKind{Deny: i < len(r.DenyLists), Chain: a.Chain, Network: a.Network}); {
@@ -153,7 +156,8 @@ func (ls AddressLists) fit(r *WalletRules, a Account) error {
 	return nil
 }
 
-// unguarded lists the lists that only the new rules name. The wallet's approvers have had no say in them so far.
+// unguarded returns the lists that the new rules name and the old rules do not. The wallet's approvers have had no say in the
+// contents of these lists so far.
 func (ls AddressLists) unguarded(r, was *WalletRules) (all []*AddressList) {
 	before := slices.Concat(was.DenyLists, was.allowLists())
 	for _, name := range slices.Concat(r.DenyLists, r.allowLists()) {
@@ -164,7 +168,8 @@ func (ls AddressLists) unguarded(r, was *WalletRules) (all []*AddressList) {
 	return all
 }
 
-// byDenyLists refuses whatever pays, allows or calls a denied address. An allowance for one can still be revoked.
+// byDenyLists refuses a transfer that pays a denied address, gives it an allowance or calls it. An allowance for a denied address can
+// still be revoked.
 func (d *decision) byDenyLists() error {
 	if len(d.wallet.Rules.DenyLists) == 0 {
 		return nil

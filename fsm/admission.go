@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// admitImported asks for a threshold of custodians before imported material enters a hardware-only class. Users of such a class rely on
-// nobody having a copy. No device can attest that, so the custodians vouch for it. No rule of the class or the cluster replaces them.
+// admitImported asks for a threshold of custodians before imported material enters a hardware-only class. Users of such a class rely
+// on there being no copy of a key. No device can attest that, so the custodians vouch for it. No approval rule of the class or the
+// cluster replaces their approval.
 func (c Class) admitImported(x *execution) error {
 	if x.state.cluster.Dev {
 		return nil
@@ -21,8 +22,9 @@ func (k *Key) hasImportedSecret() bool {
 	return !k.PublicOnly && slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.Imported && v.State < StateDestroying })
 }
 
-// refusesOrigin says why a hardware-only class cannot have a version that no hardware of the cluster generated; empty if it can.
-// No field records an admission: every way into such a class passes admitImported, except a change of the class itself, refused here.
+// refusesOrigin returns why a hardware-only class cannot have a version that the cluster's hardware did not generate, or "" if it
+// can. No field records that the custodians admitted a key. Every way into such a class passes admitImported, except making the key's
+// own class hardware-only, and this function refuses that.
 func (c Class) refusesOrigin(s *State, k *Key, v *KeyVersion) string {
 	switch {
 	case !v.Imported || s.FeatureLevel() < admissionLevel:

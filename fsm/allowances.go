@@ -12,13 +12,15 @@ type AllowanceChange uint8
 const (
 	NoAllowance   AllowanceChange = 0 // an ordinary payment
 	SetsAllowance AllowanceChange = 1 // ERC-20 approve
-	AddsAllowance AllowanceChange = 2 // increaseAllowance, and permits, of which each can be used
+	AddsAllowance AllowanceChange = 2 // increaseAllowance, and permits, which add up because each can be used
 )
 
-// MaxAllowances of one wallet are kept, and listed in one reply. Those that have lapsed give way to new ones.
+// MaxAllowances bounds the allowances that are stored for one wallet, and listed in one reply. Lapsed allowances are dropped to make
+// room for new ones.
 const MaxAllowances = 5000
 
-// Allowance is what a spender was last allowed to take of a token. The cluster learns only what the wallet itself takes of it.
+// Allowance is the amount of a token that a spender was last allowed to take. The cluster sees only what the wallet's own addresses
+// take from it, and not what other spenders take.
 type Allowance struct {
 	Wallet  KeyName `cbor:"1,keyasint,omitempty" level:"2"`
 	ChainID uint64  `cbor:"2,keyasint,omitempty" level:"2"`
@@ -28,32 +30,34 @@ type Allowance struct {
 	Amount  Units   `cbor:"6,keyasint,omitempty" level:"2"`
 	ID      string  `cbor:"7,keyasint,omitempty" level:"2"` // of the latest transaction or message that changed it
 	At      Time    `cbor:"8,keyasint,omitempty" level:"2"`
-	// NextNonce is the lowest nonce with which a transaction is mined after all those that gave the allowance.
+	// NextNonce is the lowest nonce with which a transaction is mined after every transaction that gave the allowance.
 	NextNonce uint64 `cbor:"9,keyasint,omitempty" level:"2"`
 
-	// Expires is the last deadline of the permits that gave it; zero if anything that gave it has none. An ERC-2612 permit that was
-	// submitted in time outlasts its deadline, so the record stays until its room is needed.
+	// Expires is the latest deadline of the permits that gave the allowance. It is zero if any transaction or permit that gave the
+	// allowance has no deadline. An ERC-2612 permit that was submitted in time outlasts its deadline, so the record stays until its
+	// room is needed.
 	Expires Time `cbor:"10,keyasint,omitempty" level:"3"`
 	Swept   bool `cbor:"11,keyasint,omitempty" level:"3"` // the spender is an address of the wallet, and has drawn on it
 }
 
-// Expired reports whether its last deadline has passed.
+// Expired reports whether the allowance's last deadline has passed.
 func (a *Allowance) Expired(now Time) bool { return !a.Expires.IsZero() && a.Expires.Before(now) }
 
 func (a *Allowance) id() string {
 	return inWallet(a.Wallet, formatUint(a.ChainID)+" "+a.Owner+" "+a.Token+" "+a.Spender)
 }
 
-// Allowances lists the open ones of a wallet.
+// Allowances returns a wallet's open allowances.
 func (ws Wallets) Allowances(name KeyName) []*Allowance { return ofWallet(ws.state.allowances, name) }
 
-// InUnits is the allowance in the unit that the wallet's rules give its token.
+// InUnits returns the allowance's amount in the unit that the wallet's rules give its token.
 func (a *Allowance) InUnits(w *Wallet) (amount Decimal, symbol string) {
 	asset, _ := w.chain(a.ChainID).asset(a.Token)
 	return decimalOf(a.Amount.Int(), asset.Decimals), asset.Symbol
 }
 
-// allowance finds the one that a payment of the transfer changes, or else returns it empty.
+// allowance returns the stored allowance that a payment of the transfer changes. If none is stored, it returns an empty allowance and
+// false.
 func (c *SignTransfer) allowance(s *State, p Payment) (_ *Allowance, open bool) {
 	a := &Allowance{Wallet: c.Name, ChainID: c.Transfer.ChainID, Owner: c.Transfer.From, Token: p.Token, Spender: p.To}
 	if stored, has := s.allowances.Get(a.id()); has {
@@ -62,7 +66,7 @@ func (c *SignTransfer) allowance(s *State, p Payment) (_ *Allowance, open bool) 
 	return a, false
 }
 
-// allowancesOverLimit is by how many the transfer would take the wallet above MaxAllowances.
+// allowancesOverLimit returns by how many allowances the transfer would take the wallet above MaxAllowances.
 func (d *decision) allowancesOverLimit() int {
 	opened := 0
 	for _, p := range d.Transfer.Payments {
@@ -76,7 +80,7 @@ func (d *decision) allowancesOverLimit() int {
 	return min(opened, int(d.state.windows.count(d.Name, allowanceCount))+opened-MaxAllowances)
 }
 
-// lapsedAllowances finds at most n that have expired or were swept, and that the transfer does not change.
+// lapsedAllowances returns at most n allowances that have expired or were swept, and that the transfer does not change.
 func (s *State) lapsedAllowances(c *SignTransfer, n int) (all []*Allowance) {
 	if n <= 0 {
 		return nil
@@ -101,7 +105,7 @@ func (c *SignTransfer) changeAllowances(s *State) {
 	}
 }
 
-// sweep takes a payment off the allowance that one of the wallet's addresses has given to the sender.
+// sweep subtracts a payment from the allowance that one of the wallet's addresses has given to the sender.
 func (c *SignTransfer) sweep(s *State, owner string, p Payment) {
 	a := Allowance{Wallet: c.Name, ChainID: c.Transfer.ChainID, Owner: owner, Token: p.Token, Spender: c.Transfer.From}
 	was, open := s.allowances.Get(a.id())

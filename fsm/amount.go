@@ -12,13 +12,13 @@ type Units string
 type Decimal string
 
 const (
-	// maxDigits of Units. A value has 256 bits, and a fee is the product of that and 64 bits of gas.
+	// maxDigits bounds the digits of Units. A value has 256 bits, and a fee is the product of such a value and 64 bits of gas.
 	maxDigits = 100
-	// maxDecimals of a token: 10^77 is the largest power of ten in 256 bits.
+	// maxDecimals bounds the decimals of a token, because 10^77 is the largest power of ten that fits in 256 bits.
 	maxDecimals = 77
 )
 
-// UnitsOf is n, which must not be negative.
+// UnitsOf converts n, which must not be negative, to Units.
 func UnitsOf(n *big.Int) Units {
 	if n.Sign() == 0 {
 		return ""
@@ -26,7 +26,7 @@ func UnitsOf(n *big.Int) Units {
 	return Units(n.String())
 }
 
-// Int is the value of valid Units.
+// Int returns the value of a, which must be valid.
 func (a Units) Int() *big.Int {
 	n, ok := new(big.Int).SetString(string(a), 10)
 	if !ok {
@@ -44,7 +44,7 @@ func isDigits(s string) bool {
 	return s != "" && !strings.ContainsFunc(s, func(r rune) bool { return r < '0' || r > '9' })
 }
 
-// check refuses what is not an exact amount of an asset with so many decimals. Nothing is ever rounded.
+// check refuses a text that is not an exact amount of an asset with the given number of decimals. Amounts are never rounded.
 func (d Decimal) check(what string, decimals uint32) error {
 	whole, fraction, pointed := strings.Cut(string(d), ".")
 	switch {
@@ -57,7 +57,7 @@ func (d Decimal) check(what string, decimals uint32) error {
 	return nil
 }
 
-// units is a checked Decimal in the smallest unit of an asset with so many decimals.
+// units converts d to the smallest unit of an asset with the given number of decimals. d must have passed check.
 func (d Decimal) units(decimals uint32) *big.Int {
 	whole, fraction, _ := strings.Cut(string(d), ".")
 	return Units(whole + (fraction + strings.Repeat("0", int(decimals)))[:decimals]).Int()
@@ -68,12 +68,12 @@ func (d Decimal) exceededBy(n *big.Int, decimals uint32) bool {
 	return d != "" && n.Cmp(d.units(decimals)) > 0
 }
 
-// within reports whether d limits at least as much as another limit.
+// within reports whether the limit d is at least as strict as the other limit.
 func (d Decimal) within(other Decimal, decimals uint32) bool {
 	return other == "" || d != "" && !other.exceededBy(d.units(decimals), decimals)
 }
 
-// left is what a limit leaves after n; empty if d sets no limit.
+// left returns what remains of the limit d after n is spent, or "" if d sets no limit.
 func (d Decimal) left(n *big.Int, decimals uint32) Decimal {
 	switch {
 	case d == "":

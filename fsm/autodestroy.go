@@ -15,16 +15,16 @@ func (k *Key) retires(c *Class, v *KeyVersion) bool {
 	return c.AutoDestroy != 0 && !mayHaveCertificates && k.Kind().AutoDestroy && !k.Name.Own() && !k.mayBeInCloud(v)
 }
 
-// DestructionInterrupted reports whether the destruction of a finished version has lost its date, to a new epoch or to a hold that
-// a sign-off has answered, and nobody is known to object. A class with auto_destroy treats such a version like one that it has
-// yet to schedule.
+// DestructionInterrupted reports whether the destruction of a finished version has lost its date, although no objection to it is
+// known. The date was lost either to a new epoch, or to a hold that a later sign-off has ended. A class with auto_destroy treats such
+// a version as if its destruction had not been scheduled yet.
 func (v *KeyVersion) DestructionInterrupted() bool {
 	undated := v.State == StateDestroyScheduled && v.DestroyIfFinished && v.DestroyAt.IsZero()
 	withdrawn := v.SignOff != nil && !v.SignedOff() && v.SignOff.WithdrawnFor != BecauseRestored
 	return undated && v.Held == nil && !withdrawn
 }
 
-// AwaitsOfficer reports whether a version's destruction has no date, and only a person can give it one.
+// AwaitsOfficer reports whether a version's destruction has no date, and only a person can set a date.
 func (s Schedule) AwaitsOfficer(k *Key, v *KeyVersion) bool {
 	return v.State == StateDestroyScheduled && v.DestroyAt.IsZero() && !k.retires(s.state.Classes().Record(k.Class), v)
 }
@@ -45,7 +45,8 @@ func (s Schedule) AutoDestructions(k *Key, now Time) map[Version]Time {
 	return dates
 }
 
-// mayBeInCloud is also true for an export whose destination is not recorded, or may have dropped out of the list.
+// mayBeInCloud reports whether a version may have been exported to a cloud. That includes an export whose destination is not
+// recorded, or whose record may have dropped out of Key.Copies.
 func (k *Key) mayBeInCloud(v *KeyVersion) bool {
 	if v.Dates == nil || v.Dates.ExportedAt.IsZero() {
 		return false
@@ -55,8 +56,8 @@ func (k *Key) mayBeInCloud(v *KeyVersion) bool {
 	return inCloud || !recorded || len(k.Copies) == MaxCopies
 }
 
-// demandForAutoDestroy asks for the approvals to destroy if a new class destroys versions. Its keys never ask for them again, and
-// applications may create keys in it under the name of a class that was deleted.
+// demandForAutoDestroy asks for the approvals to destroy if a new class has auto_destroy. They are needed now because the class's
+// keys never ask for them again, and because applications may create keys in the class if it takes the name of a deleted class.
 func (c Class) demandForAutoDestroy(x *execution) error {
 	if c.AutoDestroy == 0 || !x.state.keepsVersions() {
 		return nil
@@ -81,8 +82,8 @@ func (k Key) retire(x *execution, n Version) error {
 	return nil
 }
 
-// restartPeriods is for a cluster that cannot tell how much of the time so far its users have had. Every wait that ends in
-// an automatic switch or destruction starts again.
+// restartPeriods restarts every wait that ends in an automatic switch or destruction. It is called when the cluster cannot tell for
+// how much of those waits it was available to its users.
 func (x *execution) restartPeriods() {
 	if x.state.FeatureLevel() < FinishedLevel {
 		return

@@ -2,10 +2,10 @@ package fsm
 
 import "time"
 
-// An AWS credential is an API token with Terms.AWS, so it is listed, renewed and revoked as one. SigV4 is a MAC, which a node can check
-// only with the secret itself. The record therefore has the secret, encrypted, beside its hash.
+// An AWS credential is an API token with Terms.AWS, so it is listed, renewed and revoked like any token. SigV4 is a MAC, which a node
+// can check only with the secret itself. The record therefore stores the encrypted secret beside the secret's hash.
 
-// CredentialKey encrypts the secrets of AWS credentials, so that no disk or backup has one in clear.
+// CredentialKey encrypts the secrets of AWS credentials, so that no disk or backup holds such a secret in the clear.
 const CredentialKey KeyName = OwnKeys + "aws-credentials"
 
 // maxSealedCredential is ample for a secret of 64 characters with a ciphertext's header, nonce and tag.
@@ -25,8 +25,8 @@ func (c CreateToken) checkAWS() error {
 	return validSize("the encrypted secret", c.Sealed, 1, maxSealedCredential)
 }
 
-// AWSEnding reports whether it is an AWS credential that nobody has revoked, and that expires within a period before or after now.
-// A successor does not help, because nobody here can know whether Amazon has been given it.
+// AWSEnding reports whether c is an unrevoked AWS credential that expires within the given period before or after now. A successor
+// does not change the answer, because the cluster cannot know whether Amazon has been given the successor.
 func (c Certificate) AWSEnding(now Time, within time.Duration) bool {
 	return c.Token != nil && c.Token.Terms.AWS && c.RevokedAt == 0 && c.End().Sub(now).Abs() < within
 }

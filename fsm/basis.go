@@ -6,11 +6,11 @@ import (
 	"slices"
 )
 
-// premises are what approvers take for granted: the rules, the key with its class and its lockdowns, and what else the command says.
-// They are values of all types, and lists of premises. Only their hash is kept.
+// premises are the facts that approvers rely on: the approval rules, the key with its class and its lockdowns, and whatever the
+// command adds. An element is a value of any type, or a nested list of premises. Only the hash of the premises is stored.
 type premises = []any
 
-// basis is the hash of a new request's premises.
+// basis returns the hash of a new request's premises.
 func (x *execution) basis(needs []Approval) [32]byte {
 	if x.state.FeatureLevel() < steadyBasisLevel {
 		return hashOf(x.premises(needs, false))
@@ -23,7 +23,7 @@ func (x *execution) stands(open, next *ChangeRequest) bool {
 	if open.Basis == next.Basis || x.state.FeatureLevel() < steadyBasisLevel {
 		return open.Basis == next.Basis
 	}
-	// It may have been opened before the level was raised.
+	// The request may have been opened before the level was raised, so the older forms of its premises count too.
 	earlier := slices.Concat(spellings(x.premises(next.Needs, false)), spellings(x.premises(next.Needs, true)))
 	return slices.ContainsFunc(earlier, func(p premises) bool { return hashOf(p) == open.Basis })
 }
@@ -33,13 +33,13 @@ func hashOf(p premises) [32]byte { return sha256.Sum256(must(encoding.Marshal(p)
 func (x *execution) premises(needs []Approval, steady bool) premises {
 	all := premises{needs}
 	if on := x.state.Concerned(x.entry.Command); on.Class != "" {
-		// Of a new key: a class without keys can be deleted, and its name given to another.
+		// The command creates a key. Its class is a premise, because a class without keys can be deleted and its name reused.
 		all = append(all, x.state.Classes().Record(on.Class))
 	} else if on.Key != nil {
 		k := *on.Key
-		k.Revision, k.Barrier = 0, Barrier{} // they move when a change comes into force
+		k.Revision, k.Barrier = 0, Barrier{} // these fields change when an earlier change comes into force
 		k.Versions = slices.Clone(k.Versions)
-		for i := range k.Versions { // and these when the master is rotated
+		for i := range k.Versions { // the fields below change when the master key is rotated
 			v := &k.Versions[i]
 			v.Generation, v.Blob, v.MAC, v.Tainted, v.Aliases = 0, nil, nil, nil, nil
 			v.NotBefore = 0
@@ -59,8 +59,9 @@ func (x *execution) premises(needs []Approval, steady bool) premises {
 	return append(all, x.named())
 }
 
-// spellings returns the premises with each empty list as nil or not, which CBOR tells apart. In the first one, all are nil.
-// Premises have at most five lists outside structs, and a struct leaves out a list that is empty.
+// spellings returns every variant of the premises in which each empty list is either nil or empty, because CBOR encodes the two
+// differently. In the first variant, all empty lists are nil. The variants are few: premises have at most five lists outside structs,
+// and a struct omits an empty list.
 func spellings(p premises) []premises {
 	all := []premises{nil}
 	for _, premise := range p {
@@ -84,7 +85,8 @@ func spellings(p premises) []premises {
 	return all
 }
 
-// lockdownsOver lists the lockdowns that choose a key of the class. It looks at every key for one that selects by label or owner.
+// lockdownsOver returns the lockdowns that select a key of the class. For a lockdown that selects by label or owner, it scans every
+// key.
 func (s *State) lockdownsOver(class string) []Lockdown {
 	return slices.DeleteFunc(slices.Clone(s.cluster.Lockdowns), func(l Lockdown) bool {
 		chooses := l.Class == class

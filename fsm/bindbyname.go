@@ -5,11 +5,12 @@ import (
 	"strings"
 )
 
-// A provider binds by name if its subject claim is its identity claim: an account that is recreated under a name gets that name's
-// rights. This is the only change of the subject claim that is allowed, because no other one says which identity a new subject is.
+// A provider binds by name if its subject claim is its identity claim. An account that is recreated under a name then gets that
+// name's rights. A change to binding by name is the only allowed change of the subject claim, because after any other change the
+// cluster could not tell which identity a new subject belongs to.
 
-// CanBindByName reports whether next changes this provider to binding by name. Its users must keep their names, and those must not be
-// email addresses, which are given to other people. The receiver may be nil.
+// CanBindByName reports whether next changes this provider to binding by name. The provider's users must keep their names. The names
+// must not be email addresses, because addresses get reassigned to other people. The receiver may be nil.
 func (a *ForeignAuthority) CanBindByName(next ForeignAuthority) bool {
 	if a == nil || a.Provider == nil || next.Provider == nil {
 		return false
@@ -19,12 +20,13 @@ func (a *ForeignAuthority) CanBindByName(next ForeignAuthority) bool {
 		p.SubjectClaim == p.IdentityClaim && p.SubjectClaim != was.SubjectClaim
 }
 
-// AdmitsBindingByName is Admits for that change.
+// AdmitsBindingByName returns a refusal if the feature level does not let a provider change to binding by name. Compare Admits.
 func (s *State) AdmitsBindingByName() Result {
 	return s.Requires(bindByNameLevel, "changing a provider to binding by name")
 }
 
-// FirstHolder returns NAME for a provider's identity NAME~N, whose name belonged to another subject first.
+// FirstHolder returns NAME and true for a provider's identity NAME~N, whose name belonged to another subject first. For any other
+// identity it returns w and false.
 func (w Who) FirstHolder() (first Who, later bool) {
 	i := strings.LastIndexByte(string(w), '~')
 	if i < 0 || i == len(w)-1 || w.Authority() == "" || strings.Trim(string(w[i+1:]), "0123456789") != "" {
@@ -48,7 +50,7 @@ func (a *ForeignAuthority) superseded(user *Identity) bool {
 	return user.Called != "" && user.ID.Name() != a.Name+"/"+user.Called
 }
 
-// checkBindByName refuses the change while it would let an account escape a denial or a deny.
+// checkBindByName refuses the change if it would let an account escape the provider's denial of its name, or a deny rule.
 func (a *ForeignAuthority) checkBindByName(s *State) error {
 	for _, user := range a.users(s) {
 		if !a.superseded(user) {
@@ -67,7 +69,7 @@ func (a *ForeignAuthority) checkBindByName(s *State) error {
 	return nil
 }
 
-// reaches reports whether a deny for w applies to a provider's identity, directly or through a group of the cluster.
+// reaches reports whether a deny rule for w applies to a provider's identity, directly or through a group of the cluster.
 func (w Who) reaches(s *State, who Who) bool {
 	if g := s.Access().Group(strings.TrimPrefix(string(w), "@")); w.IsGroup() && g != nil {
 		return slices.ContainsFunc(g.Members, func(m Member) bool { return m.Who.Alike(who) })
@@ -91,7 +93,7 @@ func (a *ForeignAuthority) bindByName(x *execution, record Identity) {
 			key := subjectKey(a.Name, strings.TrimPrefix(user.ID.Name(), a.Name+"/"))
 			s.people.Set(key, &person{key, user.ID})
 		}
-		if a.superseded(user) { // the name then means one identity again
+		if a.superseded(user) { // clearing Called makes the name refer to a single identity again
 			retired := *user
 			retired.Called = ""
 			s.identities.Set(retired.ID, &retired)

@@ -9,8 +9,8 @@ import (
 const (
 	// childTTL is short because programs log in again instead of renewing, and leave their earlier tokens behind.
 	childTTL = time.Hour
-	// MaxChildTokens bounds the valid children of one token. maxAllChildren bounds those of all tokens, which must leave room for
-	// certificates and sessions.
+	// MaxChildTokens bounds the valid children of one token. maxAllChildren bounds the children of all tokens together, to leave room
+	// for certificates and sessions.
 	MaxChildTokens = 2000
 	maxAllChildren = 20_000
 )
@@ -21,7 +21,7 @@ type ExchangeToken struct {
 	Key Fingerprint `cbor:"1,keyasint,omitzero"` // the hash of the child's secret
 }
 
-// Serial is the id of the child.
+// Serial returns the id of the child token.
 func (c ExchangeToken) Serial() string {
 	sum := sha256.Sum256(domain("child token").bytes(c.Key[:]))
 	return hex.EncodeToString(sum[:16])

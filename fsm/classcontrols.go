@@ -36,7 +36,7 @@ const (
 	harmless ControlEffect = 0
 )
 
-// lowering is what it takes to lower a control, where the cluster has no rule for that.
+// lowering says what is needed to lower a control if the cluster has no approval rule for lowering.
 type lowering uint8
 
 const (
@@ -47,8 +47,8 @@ const (
 	withReason
 )
 
-// controls is the one place that lists them. The rows have no field names, so the compiler demands every column.
-// Events name controls in this order, and Apply reads the columns, so a released row must keep its place and its meaning.
+// controls is the only list of a class's controls. The rows have no field names, so the compiler demands every column. Events name
+// controls in this order, and Apply reads the columns, so a released row must keep its position and its meaning.
 var controls = [...]Control{ // name, effects, what lowering takes, scheduled step, type and order of its values
 	{"hardware_only", StopsCallers, withApproval, 0,
 		requirementScale(func(c Class) bool { return c.HardwareOnly })},
@@ -105,8 +105,8 @@ var controls = [...]Control{ // name, effects, what lowering takes, scheduled st
 // Controls lists the controls of a class, in the order in which events name them.
 func Controls() iter.Seq[Control] { return slices.Values(controls[:]) }
 
-// ControlNamed finds a control. A newer node may name one that this release lacks. Such a control is assumed to stop
-// callers, and to need approval for lowering.
+// ControlNamed returns the control with the given name. A newer node may name a control that this release lacks. Such a control is
+// assumed to stop callers, and to need approval for lowering.
 func ControlNamed(name string) Control {
 	for c := range Controls() {
 		if c.Name == name {
@@ -128,7 +128,7 @@ func (c Control) Level() uint32 { return max(fieldLevel(c.field()), oldestLevel)
 // AddedLater reports whether the oldest feature level lacks the control, so that some releases do not know it.
 func (c Control) AddedLater() bool { return c.Level() > oldestLevel }
 
-// field is the field of Class that stores the control; zero for an unknown control.
+// field returns the field of Class that stores the control, or the zero value for an unknown control.
 func (c Control) field() reflect.StructField {
 	want := strings.ReplaceAll(c.Name, "_", "")
 	f, _ := reflect.TypeFor[Class]().FieldByNameFunc(func(name string) bool { return strings.EqualFold(name, want) })
@@ -148,10 +148,11 @@ func (k DueKind) control() string {
 	return ""
 }
 
-// scale is the type of a control's values, with their order. A class is raised freely but not lowered freely, so the order
-// is part of what a class is. Where two values cannot be compared, such as other groups of people, both count as lower.
+// scale describes the type of a control's values, and their order. The order is part of a class's meaning, because a class can be
+// raised freely but not lowered freely. If two values cannot be compared, such as different groups of people, each counts as lower
+// than the other.
 type scale struct {
-	value func(Class) string // as events have it
+	value func(Class) string // formats the value for events
 	lower func(is, was Class) bool
 
 	period   func(Class) time.Duration // nil for other types
@@ -159,7 +160,7 @@ type scale struct {
 	lifetime bool                      // see lifetimeScale
 }
 
-// ownBounds stands for the noun of a period to which MinPeriod and MaxPeriod do not apply.
+// ownBounds is passed as the noun of a period to which MinPeriod and MaxPeriod do not apply.
 const ownBounds = ""
 
 // tightened reports whether a change of class brings about the control's effects.
@@ -177,12 +178,12 @@ func scaleOf[T comparable](of func(Class) T, lower func(is, was T) bool) scale {
 	}
 }
 
-// requirementScale is for a switch that is lower when it is off.
+// requirementScale returns the scale of a boolean control that is lower when it is off.
 func requirementScale(of func(Class) bool) scale {
 	return scaleOf(of, func(is, was bool) bool { return was && !is })
 }
 
-// permissionScale is for a switch that is lower when it is on.
+// permissionScale returns the scale of a boolean control that is lower when it is on.
 func permissionScale(of func(Class) bool) scale {
 	return scaleOf(of, func(is, was bool) bool { return is && !was })
 }
@@ -198,8 +199,8 @@ func periodScale(noun string, of func(Class) time.Duration, lower func(is, was t
 	return s
 }
 
-// lifetimeScale is for a period that keeps keys safer the longer it is. No value counts as lower. Instead, setting or
-// shortening it needs the rights for its effects: see Class.hastens.
+// lifetimeScale returns the scale of a period that keeps keys safer the longer it is. No value counts as lower. Instead, setting or
+// shortening the period needs the rights for its effects: see Class.hastens.
 func lifetimeScale(noun string, of func(Class) time.Duration) scale {
 	s := periodScale(noun, of, func(_, _ time.Duration) bool { return false })
 	s.lifetime = true

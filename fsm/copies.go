@@ -18,13 +18,14 @@ func (c Cloud) Title() string {
 }
 
 const (
-	// MaxCopies bounds the record of a key. Beyond it the oldest copy is left to the lifecycle log.
+	// MaxCopies bounds the copies in a key's record. Beyond it the oldest copy is dropped, and only the lifecycle log still has it.
 	MaxCopies = 256
 	// maxCloudID is in bytes. The clouds' longest identifiers have about 250.
 	maxCloudID = 320
 )
 
-// Copy is the latest export of a version to one place. It outlives the key, because destruction does not reach the copy.
+// Copy records the latest export of a version to one destination. The record outlives the key, because destroying the key does not
+// destroy the exported copy.
 type Copy struct {
 	Version     Version  `cbor:"1,keyasint,omitempty"`
 	Cloud       Cloud    `cbor:"2,keyasint,omitempty"` // empty: only the recipient's public key is known
@@ -33,7 +34,8 @@ type Copy struct {
 	At          Time     `cbor:"5,keyasint,omitempty"`
 }
 
-// noteCopy adds a copy, or replaces an earlier one in the same place. A cloud's wrapping keys change, so they are not compared.
+// noteCopy adds a copy, or replaces the earlier copy at the same destination. Recipients are not compared for a cloud, because a
+// cloud's wrapping keys change.
 func (k *Key) noteCopy(c Copy) {
 	all := append(slices.DeleteFunc(slices.Clone(k.Copies), func(was Copy) bool {
 		return was.Version == c.Version && was.Cloud == c.Cloud && was.Destination == c.Destination &&

@@ -12,15 +12,15 @@ import (
 // MaxCredentialCalls bounds one RecordCredentialUse.
 const MaxCredentialCalls = 4096
 
-// authorityPrefix begins the id under which the calls of all clients of an external CA are recorded.
+// authorityPrefix is the prefix of the id under which the calls of all clients of an external CA are recorded.
 const authorityPrefix = "authority/"
 
-// CredentialUse says where and when a credential was presented, whether or not it had expired. It decides alerts, and never a
-// right. It is apart from the credential's record, because nodes forget their cached decisions when that record changes.
+// CredentialUse records where and when a credential was presented, whether or not it had expired. It affects alerts, and never
+// access. It is stored apart from the credential's record, because nodes drop their cached decisions when that record changes.
 type CredentialUse struct {
 	ID       string          `cbor:"1,keyasint,omitempty" level:"5"` // see State.UseID
 	Machines []ClientMachine `cbor:"2,keyasint,omitempty" level:"5"` // the latest MaxClientAddresses, most recent first
-	// Margin is the most time that a token had left when it renewed itself; zero: it never has.
+	// Margin is the most time that a token had left when it renewed itself. It is zero if the token has never renewed itself.
 	Margin time.Duration `cbor:"3,keyasint,omitempty" level:"5"`
 }
 
@@ -29,10 +29,10 @@ type ClientMachine struct {
 	Address string        `cbor:"1,keyasint,omitempty" level:"5"` // empty: the connection had no IP address
 	First   Time          `cbor:"2,keyasint,omitempty" level:"5"`
 	Last    Time          `cbor:"3,keyasint,omitempty" level:"5"`
-	Pause   time.Duration `cbor:"4,keyasint,omitempty" level:"5"` // the longest between two reported calls
+	Pause   time.Duration `cbor:"4,keyasint,omitempty" level:"5"` // the longest gap between two reported calls
 }
 
-// Last returns the latest reported call; zero: there is none.
+// Last returns the time of the latest reported call, or zero if no call was reported.
 func (u CredentialUse) Last() Time {
 	if len(u.Machines) == 0 {
 		return 0
@@ -40,7 +40,7 @@ func (u CredentialUse) Last() Time {
 	return u.Machines[0].Last
 }
 
-// Machine returns the calls from an address; the zero value: there are none.
+// Machine returns the record of the calls from an address, or the zero value if there were none.
 func (u CredentialUse) Machine(address string) ClientMachine {
 	for _, m := range u.Machines {
 		if m.Address == address {
@@ -62,14 +62,14 @@ func (s *State) RecordsUseOf(c *Certificate) bool {
 	return s.FeatureLevel() >= FinishedLevel && !c.NotBefore.Before(max(s.ledger.WritesSince, s.cluster.Unaccounted))
 }
 
-// Credentials yields the certificates and tokens, without those of logins. The records must not be modified.
+// Credentials yields the certificates and tokens, except sessions and child tokens. The records must not be modified.
 func (s *State) Credentials() iter.Seq[*Certificate] {
 	return func(yield func(*Certificate) bool) {
 		s.certificates.Scan(func(_ string, c *Certificate) bool { return c.ofLogin() || yield(c) })
 	}
 }
 
-// ofLogin reports whether it is a session or a child token, which its holder replaces by logging in again.
+// ofLogin reports whether c is a session or a child token, which its holder replaces by logging in again.
 func (c Certificate) ofLogin() bool {
 	return c.Role == RoleForeign || (c.Token != nil && c.Token.Parent != "")
 }
@@ -135,7 +135,7 @@ func (c RecordCredentialUse) apply(x *execution) error {
 	return nil
 }
 
-// with adds a call. Reports can arrive twice, and out of order.
+// with returns u with a call added. It tolerates reports that arrive twice, or out of order.
 func (u CredentialUse) with(address string, at Time) CredentialUse {
 	m := ClientMachine{Address: address, First: at, Last: at}
 	if old := u.Machine(address); !old.Last.IsZero() {

@@ -6,13 +6,13 @@ import (
 	"hash/crc32"
 )
 
-// The state lives in memory for months, and a snapshot would give a record with a wrong bit a fresh checksum. The records that cannot
-// be replaced therefore have a checksum from the moment at which they are stored: each key, the tombstones together, and the master's
-// record, whose public key encrypts the backups. It is the CRC-32C that the record has in a snapshot, and is not replicated.
+// The state lives in memory for months, and a snapshot would give a record with a flipped bit a fresh checksum. The irreplaceable
+// records therefore get a checksum as soon as they are stored: each key, the tombstones together, and the master's record, whose
+// public key encrypts the backups. The checksum is the CRC-32C that the record has in a snapshot, and is not replicated.
 //
-// A record is checked whenever it is encoded, and before it is replaced. A difference is only noted, so Apply has the same results
-// with and without it. From then on no state of that machine can be written, because a later record may have been made from the damaged
-// one. The last snapshot and the log stay as they are, and a restart rebuilds the state from them.
+// A record is checked whenever it is encoded, and before it is replaced. A mismatch is only noted, so Apply has the same results with
+// and without damage. From then on no state of that machine can be written, because a later record may have been derived from the
+// damaged record. The last snapshot and the log stay as they are, and a restart rebuilds the state from them.
 
 // ErrDamaged reports that a record in memory is no longer what was stored.
 var ErrDamaged = errors.New("a record in the node's memory is damaged")
@@ -55,14 +55,15 @@ func (s *State) checkMisnamedKey(name KeyName) {
 	}
 }
 
-// sumOfKey wipes the frame afterwards, because its buffer may outlive the key's destruction.
+// sumOfKey returns the checksum of a key's record. It wipes the frame afterwards, because the buffer may outlive the key's
+// destruction.
 func (f *frame) sumOfKey(k *Key) uint32 {
 	framed := f.of(keyKind, k)
 	defer clear(framed)
 	return frameSum(framed)
 }
 
-// checkKey reports whether a checksum is that of the stored key, and notes the damage if not.
+// checkKey reports whether sum matches the stored key's checksum, and notes the damage if it does not.
 func (s *State) checkKey(stored *storedKey, sum uint32) (intact bool) {
 	if stored.fromDamaged || (stored.summed && stored.sum != sum) {
 		s.noteDamage(describeKey(stored))
@@ -74,12 +75,12 @@ func (s *State) checkKey(stored *storedKey, sum uint32) (intact bool) {
 // describeKey quotes the name, which may itself be the damaged part.
 func describeKey(k *storedKey) string { return fmt.Sprintf("that of key %q", k.name) }
 
-// checkReplacedKey checks the record from which a command has made the next one. Stored is nil for a new key.
+// checkReplacedKey checks a key's old record, from which a command has derived the new record. stored is nil for a new key.
 func (s *State) checkReplacedKey(stored *storedKey, record *Key) (intact bool) {
 	return stored == nil || s.checkKey(stored, s.scratchFrame.sumOfKey(record))
 }
 
-// sumNewRecords gives their checksums to the records that were stored since its last call. It runs after an entry, because until
+// sumNewRecords computes the checksums of the records that were stored since its last call. It runs after an entry, because until
 // then a command may go on changing a record that it has stored.
 func (s *State) sumNewRecords() {
 	if len(s.unsummed) > 0 {

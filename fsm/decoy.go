@@ -1,10 +1,10 @@
 package fsm
 
-// MaxDecoys bounds the marks. Each request that names a key looks for one.
+// MaxDecoys bounds the keys that are marked as decoys. Each request that names a key looks up that key's mark.
 const MaxDecoys = 1000
 
-// decoy marks a key that nobody has a reason to touch. It is apart from the key's record, so that no revision, history, proof or
-// export of the key differs from that of another key. Names are never reused, so a mark may outlive its key.
+// decoy marks a key that no caller has a reason to use. The mark is stored apart from the key's record, so that no revision, history,
+// proof or export gives the decoy away. Names are never reused, so a mark may outlive its key.
 type decoy struct {
 	Key KeyName `cbor:"1,keyasint,omitempty" level:"3"`
 }
@@ -12,7 +12,7 @@ type decoy struct {
 // AnyDecoy reports whether any key is marked as a decoy.
 func (ms Misuses) AnyDecoy() bool { return ms.state.decoys.Len() > 0 }
 
-// Decoy reports whether a key is marked as one.
+// Decoy reports whether a key is marked as a decoy.
 func (ms Misuses) Decoy(name KeyName) bool {
 	_, is := ms.state.decoys.Get(name)
 	return is
@@ -26,7 +26,8 @@ type SetDecoy struct {
 
 func (c SetDecoy) key() KeyName { return c.Name }
 
-// apply has the same result, barrier and event whatever the mark was and becomes, and none of them names the key.
+// apply has the same result, barrier and event whether it sets or removes the mark, and none of them names the key. Otherwise they
+// would reveal which keys are decoys.
 func (c SetDecoy) apply(x *execution) error {
 	switch {
 	case x.state.KeyRecord(c.Name) == nil:

@@ -11,8 +11,9 @@ import (
 	"github.com/conclave-vault/conclave/internal/release"
 )
 
-// A delta turns one state into a later one. It is the later state's records, framed as in a snapshot, in which each run of records that
-// the earlier state has too is replaced by a reference. It knows no kind of record, so whatever is added to the state is covered.
+// A delta turns one state into a later state. It consists of the later state's records, framed as in a snapshot, except that each run
+// of records which the earlier state also has is replaced by a reference. The format does not depend on the kinds of record, so it
+// covers whatever is added to the state. runKind is the record kind of such a reference.
 const runKind = 255
 
 // run refers to records of the earlier state by their positions in its snapshot. Runs ascend and do not overlap.
@@ -27,7 +28,8 @@ type recordSum [16]byte
 // Baseline is all that WriteDelta needs of the earlier state: the position of each record, by its hash. It holds no key material.
 type Baseline struct{ positions map[recordSum]uint64 }
 
-// Baseline returns the baseline of this state. If its records no longer have the state's Digest, that is Damage, and no delta is written.
+// Baseline returns the baseline of this state. If the records no longer match the state's Digest, it notes Damage, and no delta is
+// written afterwards.
 func (s *State) Baseline() *Baseline {
 	b, at := &Baseline{positions: make(map[recordSum]uint64, s.keys.Len())}, uint64(0)
 	digest := newDigester()
@@ -39,8 +41,8 @@ func (s *State) Baseline() *Baseline {
 	return b
 }
 
-// summedRecords visits the records in the order of a snapshot, and adds them to a digest. It encodes a key only if asked, because
-// Digest remembers their hashes.
+// summedRecords visits the records in the order of a snapshot, and adds them to a digest. It encodes a key only if visit calls
+// framed, because Digest caches the hashes of keys.
 func (s *State) summedRecords(digest *digester, visit func(number byte, sum recordSum, framed func() []byte)) {
 	var f frame
 	visitEncoded := func(framed []byte) bool {
@@ -67,8 +69,8 @@ func (s *State) summedRecords(digest *digester, visit func(number byte, sum reco
 	}
 }
 
-// WriteDelta streams the difference between the state of a baseline and this one. It makes the checks of WriteCheckedSnapshot, except
-// for the keys that have not changed, of which it writes no byte.
+// WriteDelta streams the difference between the baseline's state and this state. It makes the checks of WriteCheckedSnapshot, except
+// on unchanged keys, which it does not write.
 func (s *State) WriteDelta(w io.Writer, since *Baseline) error {
 	if err := s.Damage(); err != nil {
 		return err
@@ -85,7 +87,8 @@ func (s *State) WriteDelta(w io.Writer, since *Baseline) error {
 	check := s.newReadBack()
 	s.summedRecords(&check.digest, func(number byte, sum recordSum, framed func() []byte) {
 		at, had := since.positions[sum]
-		// The backup's own check has decoded the unchanged records. Those of the small kinds are needed again, to check the changed ones.
+		// The backup's own check has decoded the unchanged records. Records of the small kinds are decoded again, because the changed
+		// records are checked against them.
 		checkedBefore := had && (number == useKind || number == ordinaryRequestKind)
 		if number != keyKind && !checkedBefore {
 			check.decode(framed())
@@ -109,8 +112,8 @@ func (s *State) WriteDelta(w io.Writer, since *Baseline) error {
 	return out.Flush()
 }
 
-// ApplyDelta returns the state that a delta makes of this one. ErrSnapshot. The delta does not say which state it was written
-// against, so the caller compares the digest of the result.
+// ApplyDelta returns the state that results from applying a delta to this state. Its errors wrap ErrSnapshot. The delta does not say
+// which state it was written against, so the caller must compare the digest of the result.
 func (s *State) ApplyDelta(r io.Reader) (*State, error) {
 	next, stop := iter.Pull(func(yield func([]byte) bool) {
 		_ = s.records(func(framed []byte) error { // the only error is the one below
@@ -173,8 +176,8 @@ func (p *patch) place(record []byte) error {
 	return p.into.restore(record[0], record[1:], first)
 }
 
-// BringsMaterial reports whether the event stored something that only a backup can bring back: a new version of any key, or whatever
-// else a command adds that needs the master key and is not a use.
+// BringsMaterial reports whether the event stored something that only a backup can bring back: a new version of any key, a wallet's
+// descriptor, or anything else that is added by a command which needs the master key and is not a use.
 func (e Event) BringsMaterial() bool {
 	d := e.Action.Deed()
 	return e.From == "" && e.To == StatePreActive.String() || d.Has(NeedsMaster|Grows) && !d.Uses() || e.fixesDescriptor()

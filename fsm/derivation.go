@@ -12,7 +12,7 @@ const (
 	DerivationConvergent Derivation = 2 // likewise, and the nonce is a MAC of the plaintext, so equal plaintexts give equal ciphertexts
 )
 
-// DerivesKeys stands in Capability.Operations of a device that can use keys with a Derivation.
+// DerivesKeys is listed in Capability.Operations by a device that can use keys with a Derivation.
 const DerivesKeys = "derive-key"
 
 // checkDerivation refuses a derived key that some node could not use, because clients may call any node.
@@ -39,7 +39,7 @@ func (c CreateKey) validDerivation() error {
 	return nil
 }
 
-// checkNoRotation allows NoRotation only where another holder of the key makes its versions.
+// checkNoRotation allows NoRotation only for an imported key, whose next versions are made outside the cluster.
 func (c CreateKey) checkNoRotation(from origin) error {
 	if c.NoRotation && from.importKey == "" {
 		return invalid("only a key that is imported with its private or secret key can forbid rotation")
@@ -47,7 +47,7 @@ func (c CreateKey) checkNoRotation(from origin) error {
 	return Key{Name: c.Name, Derivation: c.Derivation, NoRotation: c.NoRotation, RotateEvery: c.RotateEvery}.checkOwnPeriod()
 }
 
-// derivationDetail is what the lifecycle log says about the settings of this file.
+// derivationDetail returns the part of an event's detail that describes Derivation and NoRotation.
 func (k Key) derivationDetail() (text string) {
 	if k.Derivation != DerivationNone {
 		text = " derived=true"

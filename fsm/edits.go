@@ -10,7 +10,7 @@ import (
 // Edit is one value of a key that an update has changed. See UpdateKey.LogValues.
 type Edit struct {
 	Field    string  // owner, description, purpose, "label NAME" or "link KIND"
-	Was, Now *string // nil: there was none, or is none
+	Was, Now *string // nil: the value was absent before, or is absent now
 }
 
 // An event must stay below maxEvent together with its command and a full label "users".
@@ -28,7 +28,8 @@ func (s *State) WithLogValues(c Command) Command {
 	return c
 }
 
-// asGiven returns a command without LogValues, for a request or an event. Approvers whose program is older can then still read it.
+// asGiven returns the command without LogValues, for a request or an event, so that approvers with an older program can still read
+// it.
 func asGiven(c Command) Command {
 	if update, is := c.(UpdateKey); is {
 		update.LogValues = false
@@ -84,10 +85,11 @@ func labelValue(k *Key, name string) *string {
 	return nil
 }
 
-// strconv.Quote depends on the Unicode tables of the Go release, and all nodes must write the same bytes.
+// editEscaper is used instead of strconv.Quote, which depends on the Unicode tables of the Go release. All nodes must write the same
+// bytes.
 var editEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 
-// editsDetail writes edits as: changed="label team" was="web" now="pay". Those that do not fit are counted in unlisted=N.
+// editsDetail formats edits as: changed="label team" was="web" now="pay". Edits that do not fit are counted in unlisted=N.
 func editsDetail(all []Edit) (detail string) {
 	part := func(name string, value *string) string {
 		if value == nil {

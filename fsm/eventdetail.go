@@ -8,7 +8,7 @@ import (
 )
 
 // Some facts exist only in the text of an event's detail. These texts are hashed into the log, so they never change. This file has
-// their only reader.
+// the parser for their fields.
 
 // Field is one word of a detail: name=value, or a name alone.
 type Field struct {
@@ -23,7 +23,8 @@ func (f Field) Value() string { return strings.Join(f.Items, ",") }
 // Fields are the words of a detail in their order. A name may occur several times.
 type Fields []Field
 
-// ReadDetail splits a detail into its fields. Text in the quotes of Go or of Quoted is never taken for a field.
+// ReadDetail splits a detail into its fields. Text inside a Go string literal, or inside the quotes that Quoted adds, is never taken
+// for a field.
 func ReadDetail(detail string) Fields { return readFields(detail, unquotePrefix) }
 
 // Fields reads the event's detail.
@@ -34,12 +35,14 @@ func (e Event) Fields() Fields {
 	return ReadDetail(e.Detail)
 }
 
-// walletFields reads an event of a wallet's history. Its values are never quoted, so a quote in a withdrawal id is part of the id.
+// walletFields parses an event of a wallet's history. Its values are never quoted, so a quote in the id of a wallet withdrawal is
+// part of the id.
 func (e Event) walletFields() Fields {
 	return readFields(e.Detail, func(text string) (string, int) { return text[:1], 1 })
 }
 
-// readFields calls next for everything but a separator. next returns the meaning and the length of the beginning of a text.
+// readFields splits a text into fields. It calls next wherever the text does not continue with a separator. next returns the decoded
+// text of the first token in its argument, and that token's length in bytes.
 func readFields(text string, next func(string) (string, int)) (all Fields) {
 	var part []byte
 	for text = strings.TrimLeft(text, " "); text != ""; text = strings.TrimLeft(text, " ") {
@@ -146,7 +149,8 @@ func (e Event) mount() Mount {
 	}
 }
 
-// evidence returns what an event says of a version being needed, or nil. Holds that a restore has caused have no cause of use.
+// evidence returns what the event of a hold, a keep or a withdrawn sign-off says about a version being needed, or nil. A hold that a
+// restore has caused has no in_use field, and gives nil.
 func (e Event) evidence() *lostEvidence {
 	field := "cause"
 	if e.Action == actionHold {
@@ -164,7 +168,7 @@ func (e Event) evidence() *lostEvidence {
 	return &lostEvidence{action: e.Action, name: name, version: e.Version, cause: cause, age: age, reason: e.Reason}
 }
 
-// onlyTightens reports whether the text shows that a command which can also give access gave none.
+// onlyTightens reports whether the event's text shows that the command gave no access, although commands of its kind can give access.
 func (e Event) onlyTightens() bool {
 	switch fields := e.Fields(); e.Action {
 	case "key.set-rules":

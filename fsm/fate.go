@@ -25,7 +25,7 @@ import (
 //
 // The boxes are not stored. They follow from these fields:
 //
-//	KEPT      Schedule.Kept returns KeyVersion.Kept. A data lifetime that covers a late read releases the version that it kept.
+//	KEPT      Schedule.Kept returns KeyVersion.Kept. A version that a late read has kept is no longer kept once a lifetime covers the read.
 //	FINISHED  Schedule.Finish is reached: the version is old, is not kept, and has a standing SignOff or is past its lifetime.
 //	WAITING   State is StateDestroyScheduled, and DestroyAt is the date. The version refuses every use.
 //	HELD      State is StateDestroyScheduled, Held is set, and there is no date. A held version is kept too, unless only a
@@ -46,8 +46,8 @@ import (
 // below 6 have no kept versions, and their rules are in fatelevels.go. What a node sends is decided in fatereports.go and
 // signoffrange.go, and the dates that users see in fatedates.go.
 
-// signOff finishes an old version. A range never reaches a kept version, because Schedule.Covers skips it. A sign-off by name
-// does, and it answers the evidence so far.
+// signOff finishes an old version. A range never reaches a kept version, because Schedule.Covers skips it. A sign-off by name does
+// reach a kept version, and overrules all evidence so far.
 func (v *KeyVersion) signOff(x *execution, byName bool) {
 	v.SignOff = &SignOffRecord{At: x.state.now, By: x.entry.Actor}
 	v.Kept = nil
@@ -69,7 +69,8 @@ func (k *Key) withdrawSignOff(x *execution, n Version, cause FateCause, caller A
 	v.addEvidence(x, Keep{Cause: cause, Caller: caller})
 	v.spareCancelledBelowLevel6(x, cause)
 	k.putVersion(x, v)
-	// A person's withdrawal is itself the command that the event carries, and has opened a barrier.
+	// If a person withdrew the sign-off, the event already carries their command, which has opened a barrier. For any other cause the
+	// command is built here.
 	if cause != BecauseOrdered || x.result.Barrier != x.index {
 		again := WithdrawSignOff{Name: k.Name, Version: n, Reason: reason, Cancelled: cause == BecauseCancelled}
 		x.command = must(EncodeCommand(again))
@@ -96,8 +97,8 @@ func (k *Key) keep(x *execution, n Version, evidence Keep, reason string) {
 	})
 }
 
-// addEvidence makes a version kept and withdraws its sign-off. It does nothing for a doubt. A version that is kept already
-// records the cause with the higher rank.
+// addEvidence makes a version kept and withdraws its sign-off. It does nothing if the cause is only a doubt. If the version is kept
+// already, the cause with the higher rank is recorded.
 func (v *KeyVersion) addEvidence(x *execution, evidence Keep) {
 	if !x.state.keepsVersions() || !evidence.Cause.isEvidence() {
 		return
@@ -113,7 +114,7 @@ func (v *KeyVersion) addEvidence(x *execution, evidence Keep) {
 	x.state.restriction = x.index // so that its event is saved beside the backups
 }
 
-// keepOnRequest is a person's decision that a version stays: key sign-off --withdraw.
+// keepOnRequest applies a person's decision that a version must stay (key sign-off --withdraw).
 func (k *Key) keepOnRequest(x *execution, n Version, reason string) {
 	if k.VersionRecord(n).SignedOff() {
 		k.withdrawSignOff(x, n, BecauseOrdered, "", reason)
@@ -123,8 +124,9 @@ func (k *Key) keepOnRequest(x *execution, n Version, reason string) {
 	k.holdIfNeeded(x, n, "")
 }
 
-// beginWait records the conditions of an order to destroy, which replace those of an earlier order and end its hold. A kept version
-// stays kept, but only an order with a condition is held for that. The state and the date change in changed (transitions.go).
+// beginWait records the conditions of an order to destroy. They replace the conditions of an earlier order, whose hold ends. A kept
+// version stays kept, but being kept holds only an order with a condition. The function changed (transitions.go) sets the state and
+// the date.
 func (v *KeyVersion) beginWait(order ChangeKey) {
 	v.DestroyIfFinished = order.IfFinished
 	v.DestroyUnlessKept = order.UnlessKept
@@ -132,7 +134,7 @@ func (v *KeyVersion) beginWait(order ChangeKey) {
 	v.Held = nil
 }
 
-// endWait forgets the conditions and the hold of a cancelled destruction. keepCancelled follows.
+// endWait clears the conditions and the hold of a cancelled destruction. keepCancelled must run afterwards.
 func (v *KeyVersion) endWait() {
 	v.DestroyIfFinished = false
 	v.DestroyUnlessKept = false
@@ -140,7 +142,7 @@ func (v *KeyVersion) endWait() {
 	v.Held = nil
 }
 
-// keepCancelled keeps a version whose destruction a person has cancelled, or the next job would order it again.
+// keepCancelled keeps a version whose destruction a person has cancelled. Otherwise the next job would order the destruction again.
 func (k *Key) keepCancelled(x *execution, n Version) {
 	const reason = "its destruction was cancelled"
 	switch {
@@ -153,8 +155,9 @@ func (k *Key) keepCancelled(x *execution, n Version) {
 	}
 }
 
-// holdIfNeeded takes the date from a version's destruction if Schedule.causeToHold finds a cause, and reports whether it did. It
-// runs after each report on the version, after a person's withdrawal, and on the date. The event names no caller: see Misuse.
+// holdIfNeeded removes the date from a version's destruction if Schedule.causeToHold finds a cause, and reports whether it did. It
+// runs after each report on the version, after a person withdraws a sign-off, and on the date. The event does not name the caller:
+// see Misuse.
 func (k *Key) holdIfNeeded(x *execution, n Version, caller Actor) bool {
 	v, _ := k.Version(n)
 	cause, why := x.state.Schedule().causeToHold(k, &v, x.state.now)
@@ -173,11 +176,12 @@ func (k *Key) holdIfNeeded(x *execution, n Version, caller Actor) bool {
 	return true
 }
 
-// causeToHold returns why a version's destruction must be held at a time, and a clause that says so. Both are empty if it need not.
+// causeToHold returns why a version's destruction must be held at the given time, as a cause and as a clause for messages. Both are
+// empty if the destruction need not be held.
 func (s Schedule) causeToHold(k *Key, v *KeyVersion, at Time) (cause FateCause, why string) {
 	// The period of protect_in_use counts back from the order, because no caller could use the version afterwards.
 	cause, why = s.state.inUse(k, v, v.ChangedAt)
-	askedSinceRestore := v.DestructionInterrupted() && cause == BecauseAsked // or its class would begin the wait again
+	askedSinceRestore := v.DestructionInterrupted() && cause == BecauseAsked // without a hold, the class would begin the wait again
 	switch {
 	case v.DestroyAt.IsZero() && !askedSinceRestore:
 		return "", ""
@@ -196,7 +200,7 @@ func (v *KeyVersion) evidenceOfHold(cause FateCause, caller Actor) Keep {
 	switch {
 	case cause == BecauseAsked || cause == BecauseUsed:
 		return Keep{Cause: cause, Caller: caller}
-	case v.Kept != nil && v.Kept.Cause == BecauseRead: // a longer lifetime must not release a held version
+	case v.Kept != nil && v.Kept.Cause == BecauseRead: // a held version must stay kept even if the lifetime grows
 		return Keep{Cause: BecauseUsed, Caller: v.Kept.Caller}
 	case cause == BecauseUnfinished && (v.withdrawnFor(BecauseSearched) || v.withdrawnFor(BecauseWritten)):
 		return Keep{}
@@ -216,7 +220,7 @@ func (v *KeyVersion) resumeAfterCompromise(x *execution, k *Key) bool {
 	return true
 }
 
-// applyReport is what a node's report of calls does to a version. RecordUse has put the report into the ledger already.
+// applyReport applies a node's report of calls to a version. RecordUse has put the report into the ledger already.
 func (k *Key) applyReport(x *execution, used UsedVersion) {
 	if !x.state.keepsVersions() {
 		k.applyReportBelowLevel6(x, used)
@@ -233,7 +237,8 @@ func (k *Key) applyReport(x *execution, used UsedVersion) {
 // recordWrite starts a replaced version's data lifetime again.
 func (k *Key) recordWrite(x *execution, used UsedVersion) {
 	v, _ := k.Version(used.Version)
-	if written := min(used.WroteAt, x.state.now); written.After(v.WrittenAt) && k.Issues == "" { // an issuer signs status
+	// An issuer is exempt, because its replaced versions go on signing status.
+	if written := min(used.WroteAt, x.state.now); written.After(v.WrittenAt) && k.Issues == "" {
 		v.WrittenAt = written
 		k.putQuietly(x, v)
 	}
@@ -242,7 +247,8 @@ func (k *Key) recordWrite(x *execution, used UsedVersion) {
 // withdrawIfCalled treats any call after a sign-off as evidence, and reports whether there was such a call.
 func (k *Key) withdrawIfCalled(x *execution, used UsedVersion) bool {
 	v := k.VersionRecord(used.Version)
-	// A search withdraws a sign-off without refuting it, so noise must not hide the call that does.
+	// A failed search withdraws a sign-off without proving it wrong. A later call still counts against that sign-off, so that stray
+	// searches cannot hide real evidence.
 	stated := v.SignedOff() || v.withdrawnFor(BecauseSearched)
 	switch {
 	case stated && used.Asked:
@@ -255,8 +261,8 @@ func (k *Key) withdrawIfCalled(x *execution, used UsedVersion) bool {
 	return true
 }
 
-// keepIfCalled is for a call that contradicts no sign-off. The call is evidence during the wait of an order with a condition, and
-// after the version's data lifetime.
+// keepIfCalled handles a call that contradicts no sign-off. The call keeps the version if it comes during the wait of an order with a
+// condition, or after the version's data lifetime.
 func (k *Key) keepIfCalled(x *execution, used UsedVersion) {
 	v := k.VersionRecord(used.Version)
 	if used.Asked && v.DestroysConditionally() && x.state.Schedule().Kept(k, v) == nil {
@@ -279,7 +285,7 @@ func (k *Key) keepIfReadLate(x *execution, n Version, at Time, caller Actor) {
 		k.withdrawSignOff(x, n, BecauseUsed, caller, reason)
 	case kept == nil:
 		k.keep(x, n, evidence, reason)
-	case kept.Cause == BecauseRead && evidence.Age > kept.Age: // only a lifetime that covers the latest read may release it
+	case kept.Cause == BecauseRead && evidence.Age > kept.Age: // it stays kept until a lifetime covers the latest read
 		v.Kept = &Keep{Cause: BecauseRead, At: kept.At, Caller: kept.Caller, Age: evidence.Age}
 		k.putQuietly(x, v)
 	}
@@ -296,8 +302,8 @@ func (k *Key) withdrawIfDoubted(x *execution, used UsedVersion) {
 	}
 }
 
-// keepOutlived applies a lifetime that is new to these keys, or shorter, to the reads that the ledger has already. Otherwise the
-// order of a read and a change of the class would decide whether data is lost.
+// keepOutlived checks the reads that the ledger already has against a data lifetime that is new to these keys, or shorter than
+// before. Otherwise the order of a read and a change of the class would decide whether data is lost.
 func (x *execution) keepOutlived(keys func(func(*Key) bool)) {
 	var names []KeyName
 	for k := range keys {
@@ -314,7 +320,8 @@ func (x *execution) keepOutlived(keys func(func(*Key) bool)) {
 	}
 }
 
-// withdrawAllSignOffs is for a cluster that has lost entries, any of which may have withdrawn a sign-off.
+// withdrawAllSignOffs withdraws every sign-off after the cluster has lost entries, because any lost entry may have withdrawn a
+// sign-off.
 func (x *execution) withdrawAllSignOffs() {
 	var signed []Key
 	x.state.scanKeys(func(name KeyName, k *Key) bool {
@@ -332,9 +339,9 @@ func (x *execution) withdrawAllSignOffs() {
 	}
 }
 
-// interruptWait takes the date from a destruction in a new epoch, because its cancellation may be lost, and reports whether it
-// changed the version. A class with auto_destroy begins the wait of a finished version again (DestructionInterrupted). Every other
-// destruction waits for a person.
+// interruptWait removes the date from a destruction in a new epoch, because the destruction's cancellation may be lost. It reports
+// whether it changed the version. A class with auto_destroy begins the wait of a finished version again (DestructionInterrupted).
+// Every other destruction waits for a person.
 func (v *KeyVersion) interruptWait() bool {
 	if v.State != StateDestroyScheduled || (v.DestroyAt.IsZero() && v.Held == nil) {
 		return false
@@ -366,7 +373,8 @@ func (k *Key) repeatHold(x *execution, n Version, cause FateCause, reason string
 	})
 }
 
-// putQuietly stores a version without a new revision, or a caller could make every update of the key fail.
+// putQuietly stores a version without giving the key a new revision. Otherwise a caller could make every update of the key fail,
+// simply by using the key.
 func (k *Key) putQuietly(x *execution, v KeyVersion) {
 	k.Versions = slices.Clone(k.Versions)
 	k.Versions[v.Version-1] = v

@@ -34,8 +34,8 @@ const (
 	BecauseUnfinished FateCause = "unfinished" // the condition of a job's or a class's order is no longer true
 )
 
-// keepRanks decides which of two causes a version records. A read is lowest, because a longer lifetime releases it. A person's
-// decision is highest, because it answers the warning about a call. Only evidence has a rank.
+// keepRanks decides which of two causes a version records. A read ranks lowest, because a longer lifetime cancels it. A person's
+// decision ranks highest, because it answers the warning about a call. Only evidence has a rank.
 var keepRanks = map[FateCause]int{
 	BecauseRead: 1, BecauseHeld: 2, BecauseUsed: 3, BecauseAsked: 3, BecauseOrdered: 4, BecauseCancelled: 4,
 }
@@ -49,9 +49,9 @@ func (c FateCause) ByCall() bool { return c == BecauseRead || c == BecauseUsed |
 type Keep struct {
 	Cause FateCause `cbor:"1,keyasint,omitempty"`
 	At    Time      `cbor:"2,keyasint,omitempty"`
-	// Caller made the call, and is empty if that is not known. No event names them: see Misuse.
+	// Caller is the identity that made the call, or empty if that is not known. No event names the caller: see Misuse.
 	Caller Actor `cbor:"3,keyasint,omitempty"`
-	// Age is for BecauseRead: how long after the version's last write its latest read came.
+	// Age is set for BecauseRead. It is the time from the version's last write to its latest read.
 	Age time.Duration `cbor:"4,keyasint,omitempty"`
 }
 
@@ -66,7 +66,8 @@ func (s Schedule) Kept(k *Key, v *KeyVersion) *Keep {
 	return v.keptIn(s.state.Classes().Record(k.Class))
 }
 
-// keptIn is Schedule.Kept for a class, which may be nil. A class without a lifetime covers no read.
+// keptIn is like Schedule.Kept, but takes the class, which may be nil. A late read keeps the version unless the class has a data
+// lifetime that covers the read.
 func (v *KeyVersion) keptIn(c *Class) *Keep {
 	if v.Kept == nil || v.State >= StateDestroying {
 		return nil
@@ -77,7 +78,8 @@ func (v *KeyVersion) keptIn(c *Class) *Keep {
 	return v.Kept
 }
 
-// Undecided returns the evidence of a call that no person has answered, or nil. To order the destruction by name is an answer.
+// Undecided returns the evidence of a call on which no person has decided yet, or nil. Ordering the destruction by name counts as a
+// decision.
 func (s Schedule) Undecided(k *Key, v *KeyVersion) *Keep {
 	if kept := s.Kept(k, v); kept != nil && kept.Cause.ByCall() && v.DestroyAt.IsZero() {
 		return kept

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Fate is what becomes of a version if nobody acts. It is the first of these that applies:
+// Fate is what becomes of a version if nobody acts. The first of these cases that applies is its fate:
 //
 //   - it is destroyed on a date (DestroyAt);
 //   - it is kept (Kept);
@@ -14,8 +14,8 @@ import (
 //
 // A version whose destruction has begun has the zero Fate.
 type Fate struct {
-	// StopsAt is when a version with a DestroyAt stops decrypting or verifying, or stopped. That is the beginning of its waiting
-	// period, or the end of its recipient period if that comes first.
+	// StopsAt is when a version with a DestroyAt stops decrypting or verifying, and may be in the past. It is the beginning of the
+	// version's waiting period, or the end of its recipient period if that comes first.
 	StopsAt   Time
 	DestroyAt Time
 	// Kept is also set beside DestroyAt if a person has ordered the destruction of a kept version by name.
@@ -27,7 +27,7 @@ type Fate struct {
 	retiresAt Time // when its class will schedule the destruction; zero if the destruction has its date already
 }
 
-// Sequel is what follows the replacement of a version that has not been replaced yet.
+// Sequel predicts what will happen to a version that has not been replaced yet, once a rotation replaces it.
 type Sequel struct {
 	WaitsFor Wait
 	// With WaitDate, these are the shortest times from the replacement to Fate.StopsAt and Fate.DestroyAt.
@@ -73,7 +73,7 @@ func (s Schedule) FatesAfter(k *Key, c SignOff, now Time) []Fate {
 	return fates
 }
 
-// fate is given the version's step towards its destruction, or the zero step if it has none.
+// fate returns the fate of one version. step is the version's step towards its destruction, or the zero step if it has none.
 func (s Schedule) fate(k *Key, class *Class, v *KeyVersion, step KeyStep, now Time) Fate {
 	f := Fate{Kept: v.keptIn(class)}
 	due := max(step.Until, now) // an overdue step is about to be taken
@@ -97,7 +97,8 @@ func (s Schedule) fate(k *Key, class *Class, v *KeyVersion, step KeyStep, now Ti
 	return f
 }
 
-// willBeHeld reports whether a destruction will lose its date when that comes, as it does after its class got a longer lifetime.
+// willBeHeld reports whether a destruction will be held when its date comes. That happens, for example, after the class got a longer
+// data lifetime.
 func (s Schedule) willBeHeld(k *Key, v *KeyVersion, now Time) bool {
 	cause, _ := s.causeToHold(k, v, max(v.DestroyAt, now))
 	return cause != ""
@@ -118,13 +119,14 @@ func (k *Key) stopsAt(class *Class, v *KeyVersion, waitBegins Time) Time {
 	return waitBegins
 }
 
-// retiresOnceWithdrawn is Key.retires for an issuer's version that may still have valid certificates or tokens.
+// retiresOnceWithdrawn reports whether Key.retires will be true for an issuer's version once its last certificate or token has
+// expired.
 func (k *Key) retiresOnceWithdrawn(class *Class, v KeyVersion) bool {
 	v.IssuedUntil = cmp.Or(v.IssuedUntil, maxTime)
 	return k.retires(class, &v)
 }
 
-// sequel asks the schedule's rules about a copy of the key in which the version has been replaced.
+// sequel predicts a version's Sequel. It applies the schedule's rules to a copy of the key in which the version has been replaced.
 func (k *Key) sequel(class *Class, v KeyVersion) Sequel {
 	replaced := *k
 	replaced.Primary = v.Version + 1
@@ -141,8 +143,8 @@ func (k *Key) sequel(class *Class, v KeyVersion) Sequel {
 	return Sequel{WaitsFor: WaitDate, StopsAfter: stops, DestroyedAfter: stops + class.MinDestroyWait}
 }
 
-// correctByFates changes a key's coming losses to what its fates say. It adds the steps that the class has yet to take, and removes
-// the dates that those steps forestall and the destructions that will be held.
+// correctByFates makes a key's coming losses agree with its fates. It adds the steps that the class has yet to take. It removes the
+// losses that would come after those steps, and the destructions that will be held.
 func (s Schedule) correctByFates(k *Key, class *Class, coming []Loss, now Time) []Loss {
 	coming = slices.DeleteFunc(coming, func(l Loss) bool {
 		return l.Kind == DueDestroy && s.willBeHeld(k, k.VersionRecord(l.Version), now)

@@ -11,12 +11,12 @@ import (
 //	level 5  has sign-offs and lifetimes, but no kept versions. A call withdraws a sign-off, and the next range signs the version
 //	         off again. No sign-off ends a hold. A cancellation makes a version Spared, so that no lifetime finishes it.
 //
-// A function whose name ends in BelowLevel6 does nothing from level 6, or is not called.
+// From level 6 on, a function whose name ends in BelowLevel6 either does nothing or is not called.
 
 // keepsVersions reports whether the cluster follows the rules in fate.go.
 func (s *State) keepsVersions() bool { return s.FeatureLevel() >= KeptLevel }
 
-// applyReportBelowLevel6 is applyReport without late reads and doubts. Nodes report a failed search as Asked there.
+// applyReportBelowLevel6 is applyReport without late reads and doubts. Below level 6, nodes report a failed search as Asked.
 func (k *Key) applyReportBelowLevel6(x *execution, used UsedVersion) {
 	k.recordWrite(x, used)
 	k.withdrawIfCalled(x, used)
@@ -53,8 +53,8 @@ func (v *KeyVersion) spareHeldBelowLevel6(x *execution, cause FateCause) {
 	}
 }
 
-// FirstDisputed returns the first version that a range would newly sign off although it was seen to be needed. There is one only
-// below KeptLevel, where a range cannot skip it and the proposer must stop before it.
+// FirstDisputed returns the first version that a range would newly sign off although the version was seen to be needed. Such a
+// version exists only below KeptLevel, where a range cannot skip it and the proposer must stop before it.
 func (s Schedule) FirstDisputed(k *Key, below Version) (first Skipped, found bool) {
 	if s.state.keepsVersions() {
 		return Skipped{}, false
@@ -68,7 +68,7 @@ func (s Schedule) FirstDisputed(k *Key, below Version) (first Skipped, found boo
 	return Skipped{}, false
 }
 
-// earlierEvidence returns what a state below KeptLevel shows of a version being needed, or nil.
+// earlierEvidence returns the evidence that a version is needed, as far as a state below KeptLevel records it, or nil.
 func (s Schedule) earlierEvidence(k *Key, v *KeyVersion) *Keep {
 	record := cmp.Or(v.SignOff, new(SignOffRecord))
 	at := cmp.Or(record.WithdrawnAt, v.ChangedAt)
@@ -89,8 +89,8 @@ func (s Schedule) earlierEvidence(k *Key, v *KeyVersion) *Keep {
 	return nil
 }
 
-// Overruled reports whether a standing sign-off has erased the evidence of an event from the state, and returns the command that
-// withdraws it. The raise itself finds a version that is spared.
+// Overruled reports whether a standing sign-off has erased an event's evidence from the state, and returns the command that withdraws
+// that sign-off. It ignores a spared version, because the raise to KeptLevel finds such a version by itself.
 func (s *State) Overruled(e Event) (withdrawal WithdrawSignOff, overruled bool) {
 	evidence := e.evidence()
 	needed := evidence != nil && (evidence.action == actionHold || evidence.cause.isEvidence())
@@ -105,10 +105,12 @@ func (s *State) Overruled(e Event) (withdrawal WithdrawSignOff, overruled bool) 
 	return WithdrawSignOff{Name: k.Name, Version: e.Version, Reason: NeededBefore}, v.SignedOff() && !v.Spared
 }
 
-// NeededBefore is the reason of each withdrawal that belongs to the raise to KeptLevel. It finds them in the lifecycle log.
+// NeededBefore is the reason recorded for each sign-off that is withdrawn as part of the raise to KeptLevel. Search the lifecycle log
+// for this text to find them.
 const NeededBefore = "it was seen to be needed before that sign-off"
 
-// by lets a node withdraw what State.Overruled finds. A report of a use could do the same.
+// by lets a node withdraw the sign-offs that State.Overruled finds. This gives the node no new power, because its report of a use
+// could withdraw them too.
 func (c WithdrawSignOff) by(s *State, from NodeID) bool {
 	_, member := s.Node(from)
 	return member && s.FeatureLevel() == KeptLevel-1
@@ -139,7 +141,7 @@ func (x *execution) raiseToKeptLevel() {
 
 func (k *Key) raiseVersion(x *execution, v KeyVersion) {
 	evidence := x.state.Schedule().earlierEvidence(k, &v)
-	// No rewrap was recorded before this level. A sign-off is taken to have followed one.
+	// No rewrap was recorded before this level. A version with a sign-off is assumed to have been rewrapped.
 	if !v.WrittenAt.IsZero() && !v.SignedOff() && v.State < StateDestroying {
 		x.state.Ledger().current(k).withVersion(v.Version, func(u *VersionUse) {
 			u.noteMoves(x.state, k, UsedVersion{Version: v.Version, WroteAt: v.WrittenAt})

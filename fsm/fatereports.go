@@ -2,16 +2,17 @@ package fsm
 
 import "strings"
 
-// This file says which calls speak against a version being finished. What their reports then do is in fate.go.
+// This file decides which calls count against a version being finished. fate.go applies the reports of those calls.
 
-// Refusal is a call by a caller with the right, which a version's state has refused.
+// Refusal is a call that the caller had the right to make, but that the version's state has refused.
 type Refusal struct {
 	Caller Actor
 	// Searched reports that the call named no version, matched none of the usable versions, and had to leave this version out.
 	Searched bool
 }
 
-// ReportOf returns what a node reports of a refusal, in the fields that the feature level has, and whether the ledger must hear of it.
+// ReportOf returns a node's report of a refusal, using only the fields that the feature level has. send is true if the node must send
+// the report.
 func (s Schedule) ReportOf(r Refusal, k *Key, v *KeyVersion, now Time) (used UsedVersion, send bool) {
 	used = UsedVersion{Key: k.ID, Version: v.Version}
 	switch {
@@ -36,8 +37,8 @@ func (s Schedule) waitsOnSignOffAlone(k *Key, v *KeyVersion, now Time) bool {
 	return v.State == StateDestroyScheduled && v.DestroyIfFinished && !otherwise.Reached(max(now, s.state.now))
 }
 
-// refusalIsNews is true for a refusal that holds a destruction, withdraws a sign-off or keeps the version. Any other refusal is
-// reported as rarely as uses are.
+// refusalIsNews reports whether a refusal must be reported now. That is always so if it holds a destruction, withdraws a sign-off or
+// keeps the version. Any other refusal is reported as rarely as uses are.
 func (s Schedule) refusalIsNews(k *Key, v *KeyVersion, now Time) bool {
 	protected := v.State == StateDestroyScheduled && s.state.Protects(k, v)
 	if !protected && s.state.FeatureLevel() < FinishedLevel {
@@ -48,14 +49,14 @@ func (s Schedule) refusalIsNews(k *Key, v *KeyVersion, now Time) bool {
 	return v.SignedOff() || keeps || (protected && !v.DestroyAt.IsZero()) || !now.Before(use.LastAsked.Add(LastUseWithin))
 }
 
-// lateRead returns the evidence of a read that came after the version's data lifetime in a class. A sign-off by name has answered
-// all earlier reads.
+// lateRead returns the evidence of a read, and whether the read came after the version's data lifetime in the class. A sign-off by
+// name overrules all earlier reads.
 func (s Schedule) lateRead(class *Class, k *Key, v *KeyVersion, at Time) (evidence Keep, outlives bool) {
 	old := v.Version != k.Primary && !k.ReplacedAt(v.Version).IsZero()
 	if !old || !k.hasLifetime(class, v) || v.State >= StateDestroying || !at.After(v.NamedAt) {
 		return Keep{}, false
 	}
-	// The data may come from a write that was never recorded. Before WritesSince, the use itself may have been one.
+	// The data may come from a write that was never recorded. Before WritesSince, the use itself may have been a write.
 	written := max(k.lastWrite(v), s.state.ledger.WritesSince)
 	if lost := s.state.cluster.Unaccounted; !lost.After(at) {
 		written = max(written, lost)
@@ -71,8 +72,8 @@ func (s Schedule) Outlives(k *Key, v *KeyVersion, at Time) bool {
 	return outlives && s.state.keepsVersions() && v.keptIn(class) == nil
 }
 
-// outlivedBy returns the versions whose last recorded use would show a class's lifetime to be too short. A standing sign-off was
-// made while the earlier lifetime covered that use.
+// outlivedBy returns the uses of the versions whose last recorded use shows the class's lifetime to be too short. It skips a version
+// with a standing sign-off, because that sign-off was made while the earlier lifetime covered the use.
 func (s Schedule) outlivedBy(class *Class, k *Key) (all []VersionUse) {
 	if !s.state.keepsVersions() || class.DataLifetime == 0 || len(k.Versions) == 1 {
 		return nil
@@ -87,8 +88,8 @@ func (s Schedule) outlivedBy(class *Class, k *Key) (all []VersionUse) {
 	return all
 }
 
-// storesData reports whether what the key protects needs the same version's secret later. A signature does not, and a key
-// agreement cannot be told from the opening of its data.
+// storesData reports whether data that the key protects needs the same version's secret later. A signature does not. Key agreement is
+// left out too, because an agreement that protects new data cannot be told from one that opens old data.
 func (k *Key) storesData() bool {
 	return k.Issues == "" && !Signs(k.Algorithm) && !strings.HasPrefix(k.Algorithm, "ecdh-")
 }
@@ -105,8 +106,8 @@ func (u *VersionUse) noteMoves(s *State, k *Key, used UsedVersion) {
 	u.LastRewrap = max(u.LastRewrap, min(used.RewrappedAt, s.now))
 }
 
-// UnmovedWrite returns the time of a write after the version's first replacement that no rewrap has followed, or zero. A job that
-// has moved all that it knows of cannot have moved that data.
+// UnmovedWrite returns the time of a write that came after the version was first replaced, and that no rewrap has followed, or zero.
+// A job that has rewrapped all the data it knows of cannot have rewrapped the data of that write.
 func (s Schedule) UnmovedWrite(k *Key, v *KeyVersion) Time {
 	use, _ := s.state.Ledger().Record(k.ID).Version(v.Version)
 	if use.LastRewrap.After(use.LateWrite) || !use.LateWrite.After(v.NamedAt) || v.State >= StateDestroying {

@@ -2,8 +2,8 @@ package fsm
 
 import "time"
 
-// lostEvidence is a withdrawal, a hold or a keep in the log of a lost epoch. It is read from the event's text, which has the cause
-// at every feature level, and is never encoded.
+// lostEvidence is a withdrawn sign-off, a hold or a keep in the log of a lost epoch. It is parsed from the event's text, which has
+// the cause at every feature level. It is never encoded.
 type lostEvidence struct {
 	action  Action // of the event
 	name    KeyName
@@ -15,7 +15,8 @@ type lostEvidence struct {
 
 func (lostEvidence) apply(*execution) error { return invalid("only a restore repeats evidence") }
 
-// replay does not need the sign-off or the destruction that the evidence was against: they may be newer than the backup.
+// replay applies the evidence to the restored state. It does not require the sign-off or the destruction that the evidence
+// contradicted, because they may be newer than the backup.
 func (c lostEvidence) replay(r *restore) Taken {
 	found := r.livingKey(c.name)
 	if found.lacks(c.version) || found.VersionRecord(c.version).State >= StateDestroying || r.state.FeatureLevel() < FinishedLevel {

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Statement is what says that no data needs a version. The API shows the values.
+// Statement is the reason to believe that no data needs a version any more. The API shows the values.
 type Statement string
 
 // The statements.
@@ -15,7 +15,7 @@ const (
 	ByExpiry       Statement = "expiry" // of the last token or certificate of an issuer's version
 )
 
-// Finish says from when no data needs a version. The zero value means that nothing says so.
+// Finish says from when no data needs a version, and by which statement. The zero value means that no statement applies.
 type Finish struct {
 	By Statement
 	At Time
@@ -66,7 +66,8 @@ func (k *Key) hasLifetime(class *Class, v *KeyVersion) bool {
 	return class != nil && class.DataLifetime != 0 && k.ShowsWrites(v)
 }
 
-// ShowsWrites reports whether nobody can protect data with a version without calling the cluster.
+// ShowsWrites reports whether the cluster sees every write with a version, because data cannot be protected with it outside the
+// cluster.
 func (k *Key) ShowsWrites(v *KeyVersion) bool {
 	a := k.Algorithm
 	publicEncryption := strings.HasSuffix(a, "-oaep") || strings.HasPrefix(a, "ml-kem-") || strings.HasPrefix(a, "ecdh-")
@@ -89,8 +90,8 @@ func (k *Key) ReplacedAt(n Version) Time {
 	return 0
 }
 
-// makePrimary replaces the primary version in a key that the caller stores. An ordinary rotation stores no date, because the
-// next version's activation has it, and a key without further fields takes less memory.
+// makePrimary changes the key's primary version. The caller stores the key. An ordinary rotation stores no date of replacement,
+// because the next version's activation has that date, and a key without further fields takes less memory.
 func (k *Key) makePrimary(x *execution, next Version) {
 	was := k.VersionRecord(k.Primary)
 	k.Primary = next

@@ -13,7 +13,7 @@ import (
 // MaxForeignName is the limit of a subject in OpenID Connect Core §2, in bytes. It also applies to names and groups.
 const MaxForeignName = 255
 
-// namesakeRoom is what the suffix of NAME~2 may add.
+// namesakeRoom is the number of bytes that a suffix such as the ~2 of NAME~2 may add to a name.
 const namesakeRoom = 8
 
 // IsForeignName accepts the name of a person, a program or a group of a provider, as grants write it.
@@ -21,7 +21,8 @@ func IsForeignName(s string) bool {
 	return isPlainName(s) || validIssuedName(s, MaxForeignName+namesakeRoom) == nil
 }
 
-// isPlainName is the rule of feature level 1: mail addresses, system:serviceaccount:shop:api, /teams/checkout.
+// isPlainName reports whether feature level 1 accepts a name. Examples are mail addresses, system:serviceaccount:shop:api and
+// /teams/checkout.
 func isPlainName(s string) bool {
 	return s != "" && len(s) <= maxShort && !strings.ContainsFunc(s, needsQuotes)
 }
@@ -30,7 +31,7 @@ func needsQuotes(r rune) bool {
 	return r > '~' || !isAlphanumeric(byte(r)) && !strings.ContainsRune("._-@:+~/|", r)
 }
 
-// validIssuedName refuses only what could make two names look like one, or what nobody could write in a grant.
+// validIssuedName refuses only a name that could be confused with another name, or that could not be written in a grant.
 func validIssuedName(s string, limit int) error {
 	switch {
 	case s == "":
@@ -43,7 +44,7 @@ func validIssuedName(s string, limit int) error {
 	return validText("it", s, limit)
 }
 
-// ValidGroupName says why a session cannot have a provider's group at the cluster's feature level; nil if it can.
+// ValidGroupName returns an error if a session cannot have this group of a provider at the cluster's feature level.
 func (f Foreign) ValidGroupName(name string) error {
 	if isPlainName(name) {
 		return nil
@@ -51,7 +52,7 @@ func (f Foreign) ValidGroupName(name string) error {
 	return cmp.Or(validIssuedName(name, MaxForeignName), f.state.admitsIssuedNames("it"))
 }
 
-// validLoginName says why nobody can log in under a name at the cluster's feature level; nil if somebody can.
+// validLoginName returns an error if the name cannot be used to log in at the cluster's feature level.
 func (f Foreign) validLoginName(name string) error {
 	if isPlainName(name) && !strings.Contains(name, "~") && len(name) <= maxShort-namesakeRoom {
 		return nil
@@ -62,7 +63,8 @@ func (f Foreign) validLoginName(name string) error {
 	return cmp.Or(validIssuedName(name, MaxForeignName), f.state.admitsIssuedNames("it"))
 }
 
-// admitsIssuedNames refuses at feature level 1, with the code that a release of that level gives for a name that is not plain.
+// admitsIssuedNames returns an error at feature level 1, which accepts only plain names. The error has the code that a release of
+// that level gives for such a name.
 func (s *State) admitsIssuedNames(what string) error {
 	if r := s.Requires(ForeignNamesLevel, what+" is long or has characters other than letters, digits and ._-@:+/|, which"); r.Code != CodeOK {
 		return invalid("%s", r.Message)
@@ -76,8 +78,8 @@ func (w Who) plain() bool {
 	return !parted || isPlainName(name)
 }
 
-// admitsNames follows each check of names that needs no state, so that old entries are refused at the same point as before.
-// A restore repeats restrictions of any level.
+// admitsNames refuses names that the feature level does not accept. Call it right after each stateless check of names, so that old
+// entries are refused at the same point as before. A restore is exempt, because it repeats restrictions of any level.
 func (x *execution) admitsNames(names ...Who) error {
 	for _, w := range names {
 		if !w.plain() && !x.alone {
@@ -97,7 +99,7 @@ func (x *execution) admitsUsers(labels ...Label) error {
 	return nil
 }
 
-// Quoted is a name as one word of a shell command or of an event's detail. A plain name is unchanged.
+// Quoted returns a name as one word of a shell command or of an event's detail. A plain name is unchanged.
 func Quoted[S ~string](name S) string {
 	if !strings.ContainsFunc(string(name), needsQuotes) {
 		return string(name)
@@ -105,7 +107,7 @@ func Quoted[S ~string](name S) string {
 	return "'" + strings.ReplaceAll(string(name), "'", `'\''`) + "'"
 }
 
-// quotedList is joined for names that may have commas themselves.
+// quotedList joins names with commas, and quotes them because they may contain commas themselves.
 func quotedList[S ~string](names []S) string {
 	all := make([]string, len(names))
 	for i, name := range names {
@@ -114,8 +116,8 @@ func quotedList[S ~string](names []S) string {
 	return joined(all)
 }
 
-// LowerAddress is the spelling of a mail address as a name. Only ASCII is lowered: İ and the Kelvin sign would otherwise become the
-// i and k of another address.
+// LowerAddress returns a mail address as it is spelled in a name. Only ASCII is lowered, because İ and the Kelvin sign would
+// otherwise become the i and k of another address.
 func LowerAddress(address string) string {
 	lower := []byte(address)
 	for i, b := range lower {
@@ -126,13 +128,14 @@ func LowerAddress(address string) string {
 	return string(lower)
 }
 
-// foldRune maps all cases of a letter to one. It joins more than strings.EqualFold does: also the Turkish İ and ı.
+// foldRune maps all cases of a letter to the same rune. Unlike strings.EqualFold, it also folds the Turkish İ and ı.
 func foldRune(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }
 
-// folded is the key under which restrictions find a name in any case.
+// folded returns the case-insensitive form of a name, under which restrictions look it up.
 func folded(name Who) string { return strings.Map(foldRune, string(name)) }
 
-// sameFolded compares two names in any case. Each call of a session runs it for every denial, so it does not allocate.
+// sameFolded reports whether two names are equal, ignoring case. It does not allocate, because each call of a session runs it for
+// every denial.
 func sameFolded(a, b string) bool {
 	for _, r := range a {
 		other, size := utf8.DecodeRuneInString(b)

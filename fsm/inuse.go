@@ -8,11 +8,12 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
-// A class with ProtectInUse keeps a version that is in use from being destroyed. One function, inUse, decides that when the destruction
-// is ordered, when a node reports on the version, and on the date. No rule here checks the feature level, because no class has the
-// setting below level 4.
+// A class with ProtectInUse keeps a version that is in use from being destroyed. One function, State.inUse, decides whether a version
+// is in use. It is asked when the destruction is ordered, when a node reports on the version, and on the date. The protection needs
+// no check of the feature level, because no class has the setting below level 4. State.inUse checks the level only to word its
+// reason: events carry that text, so old entries must replay with the old wording.
 
-// HeldDestruction is a destruction that has lost its date because the version is in use.
+// HeldDestruction is a destruction that has lost its date, because the version is in use or the order's condition no longer holds.
 type HeldDestruction struct {
 	Cause FateCause `cbor:"1,keyasint,omitempty"`
 	// Wait is the waiting period that was ordered. It starts again if the version is reported as compromised.
@@ -25,7 +26,8 @@ func (s *State) Protects(k *Key, v *KeyVersion) bool {
 	return class != nil && class.ProtectInUse != 0 && v.State < StateDestroying && v.CompromisedAt.IsZero() && !v.InUseOverridden
 }
 
-// inUse returns why a destruction that is ordered at a time needs an override, and a clause that says so. Both are empty if it needs none.
+// inUse returns why a destruction that is ordered at the given time needs an override, as a cause and as a clause for messages. Both
+// are empty if no override is needed.
 func (s *State) inUse(k *Key, v *KeyVersion, ordered Time) (FateCause, string) {
 	if !s.Protects(k, v) {
 		return "", ""
@@ -48,8 +50,8 @@ func (s *State) inUse(k *Key, v *KeyVersion, ordered Time) (FateCause, string) {
 	return "", ""
 }
 
-// recordedSince is the time from which the ledger has the uses of a class's keys. A node normally reports within seconds, but one that
-// decrypted without a quorum and was then removed has never reported that.
+// recordedSince returns the time from which the ledger has all uses of a class's keys. A node normally reports within seconds, but a
+// node that decrypted without a quorum and was then removed has never reported those uses.
 func (s *State) recordedSince(class *Class) Time {
 	if former := s.cluster.Former; class.DecryptWithoutQuorum != 0 && len(former) > 0 {
 		return max(s.ledger.Since, former[len(former)-1].LeftAt)
@@ -80,7 +82,7 @@ func (s *State) DependsOnUses(c Command) *Key {
 		k       *Key
 		version Version
 	)
-	if signOff, is := c.(SignOff); is { // a use that came before it must not withdraw it
+	if signOff, is := c.(SignOff); is { // an earlier use that is reported late must not withdraw the sign-off
 		return s.KeyRecord(signOff.Name)
 	}
 	if order, is := c.(ChangeKey); is && (order.IfFinished || order.UnlessKept) {
@@ -102,7 +104,8 @@ func (s *State) DependsOnUses(c Command) *Key {
 	return k
 }
 
-// checkInUse lets a restore repeat any destruction: it gets no date, and the next order is checked.
+// checkInUse refuses to destroy a version that is in use, unless the command has a valid override. A restore may repeat any
+// destruction, because the repeated destruction gets no date, and the next order is checked.
 func (c ChangeKey) checkInUse(x *execution, k *Key) error {
 	switch {
 	case c.OverrideInUse && c.Action != ActionDestroy:
@@ -115,7 +118,8 @@ func (c ChangeKey) checkInUse(x *execution, k *Key) error {
 	return x.state.NeedsOverride(k, c.Version, x.state.now)
 }
 
-// settleWait applies the command to the conditions and the hold of a version's destruction, and returns what its event adds.
+// settleWait applies the command to the conditions and the hold of a version's destruction, and returns the text to add to the
+// event's detail.
 func (c ChangeKey) settleWait(x *execution, k *Key, v *KeyVersion) (detail string) {
 	switch {
 	case c.Action == ActionDestroy:
@@ -131,7 +135,7 @@ func (c ChangeKey) settleWait(x *execution, k *Key, v *KeyVersion) (detail strin
 	return detail
 }
 
-// conditionDetail says in an event what has finished the version, or which use the command overrides.
+// conditionDetail returns the part of an event's detail that says what has finished the version, or which use the command overrides.
 func (c ChangeKey) conditionDetail(x *execution, k *Key, v *KeyVersion) string {
 	switch {
 	case c.OverrideInUse:
@@ -145,11 +149,11 @@ func (c ChangeKey) conditionDetail(x *execution, k *Key, v *KeyVersion) string {
 	return ""
 }
 
-// DestroysConditionally reports whether a job or a class has scheduled the version's destruction. Any call by a caller with the
-// right holds it from KeptLevel, whether or not the class protects versions in use.
+// DestroysConditionally reports whether a job or a class has scheduled the version's destruction. From KeptLevel on, any call by a
+// caller with the right holds such a destruction, whether or not the class protects versions in use.
 func (v *KeyVersion) DestroysConditionally() bool {
 	return v.State == StateDestroyScheduled && (v.DestroyIfFinished || v.DestroyUnlessKept)
 }
 
-// CountHeld is how many versions have a HeldDestruction.
+// CountHeld returns how many versions have a HeldDestruction.
 func (s Schedule) CountHeld() int { return s.state.heldDestructions }

@@ -8,10 +8,11 @@ import (
 
 const actionStopIssuing Action = "key.stop-issuing"
 
-// StopIssuing bars the certificates that a CA has, because the one under which it issued is revoked. The mark is on the
+// StopIssuing bars all certificates that a CA has, because the certificate under which it issued is revoked. The mark is on the
 // certificates, so no change of the primary version can put the CA back into service.
 //
-// Nobody proposes it. It is the command of its event, because a restored state may have another issuing version.
+// The command is never proposed. The event of a stop carries it for a restore to repeat, because a restored state may have another
+// issuing version.
 type StopIssuing struct {
 	Key     KeyName `cbor:"1,keyasint,omitempty"`
 	Revoked string  `cbor:"2,keyasint,omitempty"` // see Issued.ID
@@ -48,7 +49,7 @@ func (c StopIssuing) stop(x *execution) {
 	x.emitWith(c, Event{Subject: keySubject(c.Key), SubjectID: string(x.state.KeyRecord(c.Key).ID), Detail: "revoked=" + c.Revoked})
 }
 
-// stopRevoked stops each CA whose issuing chain has a certificate that is ended, and that the filter accepts.
+// stopRevoked stops each CA whose issuing chain has a certificate for which both endsCA and the filter are true.
 func (x *execution) stopRevoked(concerned func(*Issued) bool) {
 	issuers := x.state.Issuers()
 	for _, one := range issuers.All() {
@@ -63,7 +64,8 @@ func (x *execution) stopRevoked(concerned func(*Issued) bool) {
 	}
 }
 
-// stopAfter follows the revocation of a CA certificate. A restore replays each stop from its own event.
+// stopAfter stops the CAs that issue under a CA certificate which has just been revoked. It does nothing during a restore, which
+// replays each stop from the stop's own event.
 func (x *execution) stopAfter(revoked *Issued) {
 	if x.alone || revoked.Cause == causeSuperseded {
 		return
@@ -76,12 +78,12 @@ func (x *execution) stopAtRaise() {
 	x.stopRevoked(func(*Issued) bool { return true })
 }
 
-// endsCA reports whether a CA certificate, or another one for its key, is revoked for any cause but its replacement.
+// endsCA reports whether a CA certificate, or another certificate for the same key, is revoked for any cause except being superseded.
 func (is Issuers) endsCA(c *Issued) bool {
 	return (c.Revoked() && c.Cause != causeSuperseded) || is.Banned(c, "") != nil
 }
 
-// MayIssue is Stands, and also refuses a chain that is barred.
+// MayIssue returns an error if the chain is barred, or if Stands finds a revoked certificate in it.
 func (c Chain) MayIssue(s *State) error {
 	if err := c.Stands(s); err != nil || !c.Barred {
 		return err
@@ -91,7 +93,8 @@ func (c Chain) MayIssue(s *State) error {
 }
 
 // checkAfterStop refuses a chain that would put a revoked CA back into service without a new signature by a parent.
-// Replicas cannot date the signature of an external CA, so they refuse only those of its certificates that they know.
+// Replicas cannot tell when an external CA signed a certificate, so they refuse only the external certificates that they already
+// know.
 func (is Issuers) checkAfterStop(i *Issuer, next Chain) error {
 	if i.StoppedAt == 0 {
 		return nil
@@ -108,8 +111,9 @@ func (is Issuers) checkAfterStop(i *Issuer, next Chain) error {
 	return is.MayCertify(i.Key, next.Version, is.ParentOf(next))
 }
 
-// MayCertify refuses a version of a stopped CA that another parent had certified before the stop. What the version issues
-// would also verify under that certificate, so any parent could put it back into service there. An empty parent is external.
+// MayCertify refuses a version of a stopped CA that another parent had certified before the stop. What the version issues would also
+// verify under that older certificate, so any parent could put the CA back into service under the other parent. An empty parent means
+// an external CA.
 func (is Issuers) MayCertify(name KeyName, v Version, parent KeyName) error {
 	i := is.Of(name)
 	if i.StoppedAt == 0 {
@@ -128,7 +132,7 @@ func (is Issuers) MayCertify(name KeyName, v Version, parent KeyName) error {
 	return nil
 }
 
-// MayBecomeRoot refuses an intermediate CA that is stopped, because its own signature is not that of a parent.
+// MayBecomeRoot refuses a stopped intermediate CA. Only a parent's signature may put such a CA back into service, and not its own.
 func (is Issuers) MayBecomeRoot(name KeyName) error {
 	if c, _ := is.Signing(name); c.Barred && len(c.Certificates) > 1 {
 		return refuse(CodeState, "%s was revoked, so it needs a parent's certificate, and cannot sign its own "+

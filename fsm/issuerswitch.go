@@ -5,13 +5,14 @@ import (
 	"time"
 )
 
-// A version that is certified by hand is active already, because it may have signed a request. To publish first, it hands the
-// role of the primary version back to the one that issues. From there on it is a published successor, as in rollover.go.
+// A version that is certified by hand is active already, because it may have signed a certificate request. To publish its CRL before
+// it issues, it hands the role of primary version back to the version that issues now. From then on it is a published successor, as
+// in rollover.go.
 
 // waitsToIssue reports whether a version was certified by hand, and only publishes its CRL so far.
 func (v *KeyVersion) waitsToIssue() bool { return v.Dates != nil && !v.Dates.IssuesAt.IsZero() }
 
-// plannedSwitch is the date on which a version takes over by itself, or zero.
+// plannedSwitch returns the date on which a version takes over automatically, or zero.
 func (v *KeyVersion) plannedSwitch() Time {
 	switch {
 	case v.Dates == nil:
@@ -32,7 +33,8 @@ func (k *Key) SwitchAt(n Version) Time {
 	return 0
 }
 
-// Coming is the chain whose terms a CA has next: that of a version which was certified by hand and waits, or else Signing.
+// Coming returns the chain under which a CA will issue next. That is the chain of a version which was certified by hand and waits to
+// issue, or else the result of Signing.
 func (is Issuers) Coming(name KeyName) (Chain, bool) {
 	k := is.state.KeyRecord(name)
 	signing, certified := is.Signing(name)
@@ -44,8 +46,8 @@ func (is Issuers) Coming(name KeyName) (Chain, bool) {
 	return signing, certified
 }
 
-// checkPublication checks SetIssuer.PublishFor, and returns the version that issues during the wait. It returns 0 if no version
-// can, because then a wait would only prolong an outage.
+// checkPublication checks SetIssuer.PublishFor, and returns the version that issues during the wait. It returns 0, for no wait, if no
+// version can issue, because a wait would then only prolong an outage.
 func (c SetIssuer) checkPublication(x *execution, k *Key) (Version, error) {
 	if c.PublishFor == 0 {
 		return 0, nil
@@ -82,7 +84,7 @@ func ValidPublication(d time.Duration) error {
 	return nil
 }
 
-// publishFirst has one version issue while the next waits.
+// publishFirst makes the version issuing the primary version, and schedules the version next to take over after the wait.
 func (k Key) publishFirst(x *execution, issuing, next Version, wait time.Duration) {
 	if k.Primary != issuing {
 		k.makePrimary(x, issuing)
@@ -97,8 +99,8 @@ func (k Key) publishFirst(x *execution, issuing, next Version, wait time.Duratio
 	k.putVersion(x, v)
 }
 
-// followRevokedSwitches follows the revocation of a CA certificate. A waiting version that may not issue loses its date, and
-// a sound one replaces a revoked version at once.
+// followRevokedSwitches updates the planned switches after a CA certificate is revoked. A waiting version that may no longer issue
+// loses its date. A waiting version that may issue replaces a revoked version at once.
 func (x *execution) followRevokedSwitches() {
 	issuers := x.state.Issuers()
 	for _, one := range issuers.All() {
@@ -117,7 +119,7 @@ func (x *execution) followRevokedSwitches() {
 	}
 }
 
-// doneWaiting returns a version that no longer waits to issue.
+// doneWaiting returns a copy of the version that no longer waits to issue.
 func (v KeyVersion) doneWaiting() KeyVersion {
 	v.PublishFor = 0
 	v.Dates = v.Dates.without(func(d *Dates) { d.IssuesAt = 0 })

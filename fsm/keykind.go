@@ -18,27 +18,27 @@ type KeyKind struct {
 	Uses []Action
 	// Commands are the changes that exist only for such keys.
 	Commands []Action
-	// Protocols show such keys to their clients. Conclave's own API shows every key.
+	// Protocols are the protocols whose clients can see such keys. Conclave's own API shows every key.
 	Protocols Protocol
 
 	Rotation KeyRotation
 	// NotRotated says why Rotation is less than RotatesByTime.
 	NotRotated string
-	// ClassPeriods: the originator and recipient periods of the key's class end its versions.
+	// ClassPeriods is true if the originator and recipient periods of the key's class apply to its versions.
 	ClassPeriods bool
-	// DataLifetime: the data lifetime of the key's class finishes its versions.
+	// DataLifetime is true if the data lifetime of the key's class finishes its versions.
 	DataLifetime bool
-	// PublishesAhead: relying parties can fetch a pre-active version's public key. See Key.RollsOver.
+	// PublishesAhead is true if relying parties can fetch a pre-active version's public key. See Key.RollsOver.
 	PublishesAhead bool
-	// AutoDestroy: the key's class can destroy its finished versions.
+	// AutoDestroy is true if the key's class can destroy its finished versions.
 	AutoDestroy bool
 
-	// Described: conclave export lists such keys.
+	// Described is true if conclave export lists such keys.
 	Described bool
-	// Applied: conclave apply can create such a key from its description. If not, CreatedBy says what is needed instead.
+	// Applied is true if conclave apply can create such a key from its description. If not, CreatedBy says what is needed instead.
 	Applied   bool
 	CreatedBy string
-	// Migrates: a key with another algorithm can succeed it. If not, NoSuccessor may say why.
+	// Migrates is true if a key with another algorithm can succeed such a key. If not, NoSuccessor may say why.
 	Migrates    bool
 	NoSuccessor string
 
@@ -68,7 +68,7 @@ func (k *Key) Kind() *KeyKind {
 	return &KeyKind{Name: "unknown", Noun: unknownKind}
 }
 
-// KindName is the name of the key's kind, or empty for a destroyed key whose tombstone does not tell.
+// KindName returns the name of the key's kind, or "" for a destroyed key whose tombstone does not record the kind.
 func (k *Key) KindName() string {
 	if k.Destroyed() && !k.PublicOnly {
 		return ""
@@ -146,7 +146,7 @@ var keyKinds = [...]KeyKind{
 		NoSuccessor: "the private half is somebody else's: ask them for a new public key",
 		Remedies:    []Remedy{RemedyTrust, {"replace", "conclave key rotate KEY --public-file FILE   # its holder's next public key"}},
 	},
-	// The ciphertexts of these two do not name their key, so Amazon's Decrypt could not find it.
+	// The ciphertexts of derived and convergent keys do not name their key, so Amazon's Decrypt could not find the key.
 	{
 		Name: "derived", Noun: "derived for each context", Marks: Marks{Derivation: DerivationHKDF},
 		Uses: derivedUses, Protocols: ProtocolVault,
@@ -183,7 +183,7 @@ var keyKinds = [...]KeyKind{
 		Described: true, Applied: true, NoSuccessor: noIssuerSuccessor,
 		Remedies: []Remedy{RemedyTrust, {"publish", "have every verifier fetch the JWKS again: conclave help jwt"}},
 	},
-	// No period of a class ends a wallet, because funds can arrive at any time.
+	// The periods of a class do not apply to a wallet, because funds can arrive at any time.
 	{
 		Name: "wallet", Noun: "a wallet", Marks: Marks{Wallet: true},
 		Uses:       []Action{OpSignTransfer, OpSignRescue, OpVerify},
@@ -233,7 +233,7 @@ var keyKinds = [...]KeyKind{
 	},
 }
 
-// KeyKinds lists the table.
+// KeyKinds yields the rows of the table of kinds.
 func KeyKinds() iter.Seq[*KeyKind] {
 	return func(yield func(*KeyKind) bool) {
 		for i := range keyKinds {
@@ -262,7 +262,7 @@ func KindNamed(name string) *KeyKind {
 	return &KeyKind{Name: name, Noun: unknownKind}
 }
 
-// ValidKinds accepts names of kinds.
+// ValidKinds returns an error if a name is not that of a kind, or if there are more names than kinds.
 func ValidKinds(names ...string) error {
 	if len(names) > len(keyKinds) {
 		return invalid("%d kinds of key are named, and there are only %d", len(names), len(keyKinds))

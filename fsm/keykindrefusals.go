@@ -2,8 +2,8 @@ package fsm
 
 import "cmp"
 
-// ifNotOfKind words the refusal of a use that the key's kind does not list. The texts and their order are those of levels 1 and 2,
-// which left the remaining cases to the algorithm and to later rules.
+// ifNotOfKind returns the refusal of a use that the key's kind does not list. The texts and their order are the same as at levels 1
+// and 2. Those levels left the remaining cases to the algorithm and to later rules.
 func (a attempt) ifNotOfKind(p Permission) Permission {
 	switch is, op := a.kind.Marks, a.op; {
 	case is.PublicOnly && a.deed.Has(NeedsMaster):
@@ -37,7 +37,8 @@ func (a attempt) ifNotOfKind(p Permission) Permission {
 
 const notAnIssuer = "the key is not an issuer: see conclave ca create"
 
-// checkKind refuses a new key whose settings its kind does not allow. The kinds of levels 1 and 2 refuse these earlier, in their own words.
+// checkKind refuses a new key whose settings its kind does not allow. For the kinds of levels 1 and 2, earlier checks refuse such
+// settings with their own messages.
 func (k Key) checkKind(m Material) error {
 	switch kind := k.Kind(); {
 	case !kind.Known():
@@ -60,7 +61,7 @@ func (k Key) checkOwnPeriod() error {
 	return nil
 }
 
-// errNoRotation is for a key that never rotates, because of its kind or of the setting NoRotation.
+// errNoRotation returns the refusal to rotate a key that never rotates, because of its kind or of the setting NoRotation.
 func (k Key) errNoRotation() error {
 	switch kind := k.Kind(); {
 	case kind.Marks.Wallet:
@@ -74,5 +75,5 @@ func (k Key) errNoRotation() error {
 	}
 }
 
-// WhyNotRotated is NotRotated, with a default for a row that gives no reason.
+// WhyNotRotated returns NotRotated, or a default for a row that gives no reason.
 func (kind *KeyKind) WhyNotRotated() string { return cmp.Or(kind.NotRotated, "it is "+kind.Noun) }

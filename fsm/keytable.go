@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// keyTable is the kind of State.keys. Its records are unpacked keys.
+// keyTable describes how snapshots store State.keys. Its records are unpacked keys.
 var keyTable = kind{
 	number: keyKind,
 	row:    reflect.TypeFor[Key](),
@@ -17,7 +17,8 @@ var keyTable = kind{
 	},
 	read: reading((*restoration).restoreKey, func(s *restoration, k *Key) error {
 		stored := storeKey(k)
-		// The record is encoded again, because a snapshot that spells it in another way must not make it look damaged.
+		// The checksum comes from a fresh encoding, because a snapshot that encodes the record differently must not make it look
+		// damaged.
 		stored.setSum(s.state.scratchFrame.sumOfKey(k))
 		if _, twice := s.state.keys.Load(k.Name, stored); twice {
 			return invalid("it appears twice")
@@ -52,7 +53,8 @@ func (s *State) Algorithms() []string {
 	return slices.Sorted(maps.Keys(found))
 }
 
-// vacate clears the room of a scan. Code that wrongly keeps it then fails in a test with one key, too.
+// vacate clears the Key that a scan reuses for every record. Code that wrongly keeps a pointer to it then fails even in a test with a
+// single key.
 func (k *Key) vacate() {
 	clear(k.Versions)
 	*k = Key{}

@@ -12,7 +12,7 @@ const (
 // outstanding. cluster/DESIGN.md has the safety argument.
 type LeaseLength struct {
 	Long bool `cbor:"1,keyasint,omitempty"` // leases last LongLease
-	// Shortened is the index from which leases are short, for as long as earlier long ones may exist. Otherwise it is 0.
+	// Shortened is the index from which leases are short, for as long as earlier long leases may exist. Otherwise it is 0.
 	Shortened uint64 `cbor:"2,keyasint,omitempty"`
 }
 

@@ -2,10 +2,10 @@ package fsm
 
 // This file lists every rule that depends on the feature level, in fsm and above it. Actions and stored fields declare their own levels.
 
-// FeatureLevel is the newest level that this release understands, and the one at which a new cluster starts. A cluster is upgraded node by
-// node at the level that its log says, and is then raised by an entry. A level that a release has is frozen, even if it is
-// this one: cmd/e2e/releases lists them, and its README says how to open the next.
-// See levelneeds.go for how a command, a field or a rule is put behind a level.
+// FeatureLevel is the newest level that this release understands, and the level at which a new cluster starts. A cluster is upgraded
+// node by node at the level that its log records, and a log entry then raises the level. A level is frozen once a release has it,
+// even if it is the newest level. cmd/e2e/releases lists the releases, and its README says how to open the next level. See
+// levelneeds.go for how a command, a field or a rule is put behind a level.
 const (
 	FeatureLevel = 6
 	oldestLevel  = 1
@@ -82,7 +82,7 @@ const (
 	// MisuseLevel is the feature level from which the state records attempts that raise an alert.
 	MisuseLevel = 3
 
-	// objectRepairLevel is the feature level from which officers rename objects, and a cancelled destruction makes one
+	// objectRepairLevel is the feature level from which officers can rename objects, and a cancelled destruction makes an object
 	// active again.
 	objectRepairLevel = 3
 
@@ -92,7 +92,7 @@ const (
 	// presumedLevel is the feature level from which a record keeps what is presumed apart from what is known.
 	presumedLevel = 3
 
-	// ReleaseLimitsLevel is the feature level from which a release of keys can also free their usage limits.
+	// ReleaseLimitsLevel is the feature level from which ending the hold on keys after a restore can also free their usage limits.
 	ReleaseLimitsLevel = 3
 
 	// tronSolanaLevel is the feature level from which a wallet can be on Tron or Solana.
@@ -113,12 +113,11 @@ const (
 	// understands this level offers one, so no connection between members is classical when the level is raised.
 	HybridLevel = 3
 
-	// CloudExportLevel is the feature level at which every node knows the clouds' forms.
+	// CloudExportLevel is the feature level from which every node knows the formats in which keys are exported to clouds.
 	CloudExportLevel = 3
 
-	// BackupChangesLevel is the feature level from which a file of restrictions also has the events of other changes, so
-	// that a restore can name those that it lacks. Earlier releases expect a command in every event, and refuse a file of
-	// this level.
+	// BackupChangesLevel is the feature level from which a file of restrictions also has the events of other changes, so that a
+	// restore can name the changes that it lacks. Earlier releases expect a command in every event, and refuse a file of this level.
 	BackupChangesLevel = 3
 
 	// ApplianceLevel is the feature level from which a user's certificate can outlast MaxCertificateLife, for an appliance
@@ -160,8 +159,8 @@ const (
 	// publish before it issues, and replicas refuse a renewal under another root.
 	GenerationsLevel = 6
 
-	// KeptLevel is the feature level from which evidence outranks a statement. See "Kept versions" in DESIGN.md. A
-	// credential for a holder of sign-off also needs the approvals to destroy from this level.
+	// KeptLevel is the feature level from which evidence that a version is needed outranks a Statement that it is finished. See "Kept
+	// versions" in DESIGN.md. From this level on, a credential for a holder of sign-off also needs the approvals to destroy.
 	KeptLevel = 6
 
 	// agreementLevel is the feature level from which a key agreement counts as processing, because the recipient needs it

@@ -36,20 +36,20 @@ func (k MisuseKind) Critical() bool {
 	return k != LimitNearlySpent && k != CompromisedTried && k != RevokedCredential
 }
 
-// Limits of open records. They hold for each kind separately, so that a flood of warnings takes no room from critical records.
-// No open record is ever evicted: what does not fit is counted in a folded one. See Misuse.Fit.
+// These constants limit the open records. The limits apply to each kind separately, so that a flood of warnings takes no room from
+// critical records. No open record is ever evicted. An attempt that does not fit is counted in a folded record: see Misuse.Fit.
 const (
 	// MaxOwnMisuses is how many records one identity gets.
 	MaxOwnMisuses = 25
-	// From sharedMisuses records on, only an identity's first record is added, and from firstMisuses on only its folded one. At
-	// MaxMisuses, all further identities share one.
+	// Once sharedMisuses records are open, only an identity without a record gets an ordinary record. Once firstMisuses are open, an
+	// identity gets only a folded record. At MaxMisuses, all further identities share one folded record.
 	sharedMisuses, firstMisuses, MaxMisuses = 100, 150, 200
 
-	// MaxReportedMisuses go into one entry.
+	// MaxReportedMisuses bounds the records in one ReportMisuse.
 	MaxReportedMisuses = 128
-	// keptAcknowledged records stay, so that a late report of earlier attempts does not open them again.
+	// keptAcknowledged is how many acknowledged records are retained, so that a late report of earlier attempts does not reopen them.
 	keptAcknowledged = 256
-	// RemindAfter is when further attempts raise an open critical record again.
+	// RemindAfter is the time after which further attempts raise an open critical record again.
 	RemindAfter = time.Hour
 
 	maxMisuseText = 300
@@ -60,7 +60,7 @@ type Misuse struct {
 	Kind    MisuseKind `cbor:"1,keyasint,omitempty" level:"3"`
 	Who     Actor      `cbor:"2,keyasint,omitempty" level:"3"` // empty: an unidentified caller, or several identities if Folded
 	Key     KeyName    `cbor:"3,keyasint,omitempty" level:"3"` // empty: the attempt named no key that exists, or it is Folded
-	Version Version    `cbor:"4,keyasint,omitempty" level:"3"` // if the kind is about one
+	Version Version    `cbor:"4,keyasint,omitempty" level:"3"` // set if the kind is about a version
 	Which   string     `cbor:"5,keyasint,omitempty" level:"3"` // tells limits, revoked credentials and StaleMAC apart
 	Folded  bool       `cbor:"6,keyasint,omitempty" level:"3"` // it counts attempts that got no record of their own
 
@@ -75,28 +75,30 @@ type Misuse struct {
 	First Time   `cbor:"13,keyasint,omitempty" level:"3"`
 	Count uint64 `cbor:"14,keyasint,omitempty" level:"3"`
 
-	// The state machine sets the rest. ID is a hash, because a gap in a sequence would show an identity that a record is hidden from it.
+	// The state machine sets the remaining fields. ID is a hash, because a gap in a sequence of numbers would show an identity that a
+	// record is hidden from it.
 	ID                string `cbor:"15,keyasint,omitempty" level:"3"`
 	Raised            Time   `cbor:"16,keyasint,omitempty" level:"3"` // when it was opened, or last raised again
 	Acknowledged      Time   `cbor:"17,keyasint,omitempty" level:"3"`
 	AcknowledgedIndex uint64 `cbor:"18,keyasint,omitempty" level:"3"` // 0: it is open
 }
 
-// StaleMAC is Misuse.Which for a failed MAC search that left out a version which its data lifetime has finished. An expired token or
-// a few forged bytes cause that. The mark gives such attempts a record apart from the calls that name the version.
+// StaleMAC is the Misuse.Which of a failed MAC search that skipped a version whose data lifetime is over. An expired token or a few
+// forged bytes can cause such a search, so these attempts get a record apart from the calls that name the version.
 const StaleMAC = "stale-mac"
 
-// Critical reports whether the record is shown as critical. Apply asks only its kind.
+// Critical reports whether the record is shown as critical. Apply does not call it, and uses MisuseKind.Critical instead.
 func (m *Misuse) Critical() bool {
 	return m.Kind.Critical() && (m.Kind != DestructionTried || m.Which != StaleMAC)
 }
 
-// Slot is equal for attempts that belong in one record. It begins with the kind.
+// Slot returns the key under which the record is stored. It begins with the kind, and is equal for attempts that belong in one
+// record.
 func (m *Misuse) Slot() string {
 	return fmt.Sprintf("%s\n%s\n%s\n%d\n%s\n%t", m.Kind, m.Who, m.Key, m.Version, m.Which, m.Folded)
 }
 
-// Fit returns m if it has a record among the open ones, or there is room for one. Otherwise it returns m folded.
+// Fit returns m unchanged if m has an open record, or if there is room for a new record. Otherwise it returns m as a folded record.
 func (m Misuse) Fit(open iter.Seq[*Misuse]) Misuse {
 	all, own, folded := 0, 0, false
 	for o := range open {
@@ -124,7 +126,7 @@ func (m Misuse) Fit(open iter.Seq[*Misuse]) Misuse {
 	return m
 }
 
-// With returns the record after more attempts of its slot.
+// With returns the record with further attempts of the same slot added.
 func (m Misuse) With(more Misuse) Misuse {
 	m.First, m.Count = min(m.First, more.First), min(m.Count+more.Count, MaxUses)
 	if more.Last >= m.Last {
@@ -134,7 +136,7 @@ func (m Misuse) With(more Misuse) Misuse {
 	return m
 }
 
-// Cleaned returns m with texts that are safe to store and show. Callers choose parts of them.
+// Cleaned returns m with texts that are safe to store and show. The texts are untrusted, because clients choose parts of them.
 func (m Misuse) Cleaned() Misuse {
 	for _, text := range []*string{&m.Which, &m.Action, &m.Credential, &m.Address, &m.Detail} {
 		*text = strings.ToValidUTF8((*text)[:min(len(*text), maxMisuseText)], "")
@@ -146,16 +148,16 @@ func (m Misuse) Cleaned() Misuse {
 	return m
 }
 
-// Misuses answers what a state knows of misuse. What its methods return must not be modified.
+// Misuses is a read-only view of the records of misuse. What its methods return must not be modified.
 type Misuses struct{ state *State }
 
-// Misuses are the records of misuse.
+// Misuses returns the view of the records of misuse.
 func (s *State) Misuses() Misuses { return Misuses{s} }
 
 // Recorded reports whether the cluster's feature level has such records.
 func (ms Misuses) Recorded() bool { return ms.state.FeatureLevel() >= MisuseLevel }
 
-// Open goes through the records that nobody has acknowledged, of one kind or ("") of all.
+// Open yields the unacknowledged records of one kind, or of all kinds if kind is empty.
 func (ms Misuses) Open(kind MisuseKind) iter.Seq[*Misuse] {
 	return func(yield func(*Misuse) bool) {
 		ms.state.misuses.Ascend(string(kind), func(_ string, m *Misuse) bool {
@@ -164,7 +166,7 @@ func (ms Misuses) Open(kind MisuseKind) iter.Seq[*Misuse] {
 	}
 }
 
-// Get finds a record by its id, also one that was acknowledged lately; nil if there is none.
+// Get returns the record with the given id, or nil. It also finds a record that was acknowledged recently.
 func (ms Misuses) Get(id string) (found *Misuse) {
 	ms.state.misuses.Scan(func(_ string, m *Misuse) bool {
 		if m.ID == id {
@@ -189,7 +191,8 @@ func (ms Misuses) Settled(m Misuse) bool {
 	return has && m.Seen < have.AcknowledgedIndex && m.Last <= have.Acknowledged
 }
 
-// ReportMisuse adds the attempts that a node has seen since its last report. A repeated entry counts them twice, and opens nothing twice.
+// ReportMisuse adds the attempts that a node has seen since its last report. A repeated entry counts the attempts twice, but opens no
+// second record.
 type ReportMisuse struct {
 	Node NodeID   `cbor:"1,keyasint,omitempty"`
 	Seen []Misuse `cbor:"2,keyasint,omitempty"`
@@ -215,7 +218,7 @@ func (c ReportMisuse) apply(x *execution) error {
 	return nil
 }
 
-// raise counts attempts in their open record, or opens one.
+// raise adds attempts to their open record, or opens a new record.
 func (x *execution) raise(m Misuse) {
 	now := x.state.now
 	m = m.Fit(x.state.Misuses().Open(m.Kind))
@@ -233,7 +236,7 @@ func (x *execution) raise(m Misuse) {
 	x.state.misuses.Set(slot, &m)
 }
 
-// AcknowledgeMisuse closes a record. A later attempt opens a new one.
+// AcknowledgeMisuse closes a record. A later attempt opens a new record.
 type AcknowledgeMisuse struct {
 	ID string `cbor:"1,keyasint,omitempty"`
 }
@@ -244,9 +247,10 @@ func (c AcknowledgeMisuse) concerns(s *State, r *Resource) {
 	}
 }
 
-// apply logs only the id, which says nothing to the identity that caused the record.
+// apply logs only the record's id, which reveals nothing to the identity that caused the record.
 func (c AcknowledgeMisuse) apply(x *execution) error {
 	have := x.state.Misuses().Get(c.ID)
+	// An identity must not silence the alert about itself. It gets the same refusal as for a missing record, so it learns nothing.
 	if have == nil || have.Who == x.entry.Actor {
 		return refuse(CodeDenied, "there is no event %q that you may acknowledge", clip(c.ID))
 	}

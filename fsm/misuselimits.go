@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Limits raise their records in the entry that spends them, so they cost no write of their own, and each crossing counts once.
+// A limit's record of misuse is raised by the entry that spends the limit. The record therefore costs no extra write, and each
+// crossing of a threshold counts once.
 
 // fullness is how far a limit is spent.
 type fullness uint8
@@ -17,7 +18,7 @@ const (
 	exhausted
 )
 
-// fullnessOf calls a limit nearly spent from four fifths on. A limit of zero limits nothing.
+// fullnessOf returns how far a limit is spent. From four fifths on, it is nearly spent. A limit of zero means no limit.
 func fullnessOf(spent, limit *big.Int) fullness {
 	switch {
 	case limit.Sign() == 0:
@@ -30,7 +31,7 @@ func fullnessOf(spent, limit *big.Int) fullness {
 	return ample
 }
 
-// raiseLimit records that the entry has taken a limit from one fullness to a higher one.
+// raiseLimit raises a record of misuse if the entry has taken a limit to a higher fullness.
 func (x *execution) raiseLimit(before, after fullness, m Misuse) {
 	if after <= before || !x.state.Misuses().Recorded() {
 		return
@@ -42,13 +43,14 @@ func (x *execution) raiseLimit(before, after fullness, m Misuse) {
 	x.raise(m.Cleaned())
 }
 
-// fullness is that of the fuller of the limit's operations and bytes, if more is spent too.
+// fullness returns how far the limit would be spent after the further amount. Of operations and bytes, the fuller counts.
 func (a allowance) fullness(more Amount) fullness {
 	spent, n := a.spent.plus(more), func(n uint64) *big.Int { return new(big.Int).SetUint64(n) }
 	return max(fullnessOf(n(spent.Operations), n(a.limit.Operations)), fullnessOf(n(spent.Bytes), n(a.limit.Bytes)))
 }
 
-// noteSpent compares a key's uses before and after a node's report. by is the latest caller on that node.
+// noteSpent raises a record for each usage limit of the key that a node's report has nearly spent or exhausted. by is the latest
+// caller on that node.
 func (x *execution) noteSpent(k *Key, before, after Use, by Actor) {
 	if validText("", string(by), maxActor) != nil {
 		by = ""
@@ -62,8 +64,8 @@ func (x *execution) noteSpent(k *Key, before, after Use, by Actor) {
 	}
 }
 
-// Unsettled reports whether what nodes have in hand may have taken a key's limit to 80 % or 100 %. They then report what they have
-// spent without delay.
+// Unsettled reports whether the uses that nodes have reserved may have taken a key's limit to 80 % or 100 %. The nodes then report
+// what they have spent without delay.
 func (l Ledger) Unsettled(id KeyID) bool {
 	k := l.state.KeyRecordByID(id)
 	if k == nil || !l.state.Misuses().Recorded() {
@@ -79,10 +81,11 @@ func (l Ledger) Unsettled(id KeyID) bool {
 	return false
 }
 
-// noteLimits compares a wallet's limits with what they will be after the transaction. Call it before the transaction is counted.
+// noteLimits raises a record for each limit of the wallet that the transaction nearly spends or exhausts. Call it before the
+// transaction is counted.
 func (d *decision) noteLimits(x *execution) {
 	for _, use := range d.limits {
-		var l *Limit // nil: that on fees
+		var l *Limit // nil for the limit on fees
 		what := "in fees"
 		if use.To != nil {
 			l = &Limit{Asset: use.Asset, To: use.To}

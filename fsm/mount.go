@@ -15,21 +15,22 @@ const MaxMounts = 10_000
 // maxMountSettings bounds the bytes of a mount's options and settings together, so that a page of mounts fits a message.
 const maxMountSettings = 2 << 10
 
-// The options of a mount that have an effect. Vault's API creates keys by them, with the rights of whoever asks for the key.
+// These options of a mount have an effect. Vault's API applies them when it creates a key, with the rights of the caller who asks for
+// the key.
 const (
 	MountExportable = "exportable" // true or false
 	MountClass      = "class"
 )
 
-// Mount holds what clients of Vault's API have set for a folder of keys, or for a CA. A folder without one works with the zero
-// settings. No other protocol reads it.
+// Mount holds what clients of Vault's API have set for a folder of keys, or for a CA. A folder without a Mount works with the zero
+// settings. No other protocol reads a Mount.
 type Mount struct {
 	Folder      string `cbor:"1,keyasint,omitempty" level:"2"` // empty: the keys outside every folder
 	Path        string `cbor:"2,keyasint,omitempty" level:"2"` // as it is listed: the folder, which may be followed by "transit"
 	Description string `cbor:"3,keyasint,omitempty" level:"2"`
 	Disabled    bool   `cbor:"4,keyasint,omitempty" level:"2"` // Vault's API does not answer below it
 	NoUpsert    bool   `cbor:"5,keyasint,omitempty" level:"2"` // encrypting with an unknown name creates no key
-	// DefaultLease and MaxLease are only read back: the transit engine makes no leases.
+	// DefaultLease and MaxLease are stored only to be returned to clients, because the transit engine makes no leases.
 	DefaultLease time.Duration `cbor:"6,keyasint,omitempty" level:"2"`
 	MaxLease     time.Duration `cbor:"7,keyasint,omitempty" level:"2"`
 
@@ -52,7 +53,8 @@ func (m *Mount) EffectiveOptions() []Label {
 	return slices.DeleteFunc(slices.Clone(m.Options), func(l Label) bool { return l.Name != MountExportable && l.Name != MountClass })
 }
 
-// checkSettings accepts a class that was deleted after the mount got it, so that such a mount can still be disabled.
+// checkSettings validates a mount's options and settings. It accepts a class that was deleted after the mount named it, so that such
+// a mount can still be disabled.
 func (m *Mount) checkSettings(s *State) error {
 	size := 0
 	for _, l := range slices.Concat(m.Options, m.Settings) {
@@ -89,7 +91,8 @@ type SetMount struct {
 	Mount Mount `cbor:"1,keyasint,omitzero"`
 }
 
-// concerns: disabling a mount stops the programs that use its keys, so it takes the right to suspend them.
+// concerns also requires the right to suspend keys in order to disable a mount that has keys, because disabling it stops the programs
+// that use them.
 func (c SetMount) concerns(s *State, r *Resource) {
 	r.Scopes = []Scope{c.Mount.Scope()}
 	inside := strings.TrimPrefix(c.Mount.Folder+"/", "/")
@@ -127,7 +130,8 @@ func (c SetMount) apply(x *execution) error {
 	return nil
 }
 
-// replay applies the settings that are stricter than the restored ones. It cannot tell that of a class, which it leaves alone.
+// replay applies the settings that are stricter than the restored settings. It leaves the mount's class alone, because it cannot tell
+// which of two classes is stricter.
 func (c SetMount) replay(r *restore) Taken {
 	was := cmp.Or(r.state.Mount(c.Mount.Folder), &Mount{Folder: c.Mount.Folder})
 	m := *was

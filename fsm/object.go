@@ -9,9 +9,9 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
-// A KMIP object is a secret that is handed out to clients. Each one is a key of its own: the key's only version is an AES key that
-// never leaves the HSMs, and the secret is encrypted under it. So states, grants, backups, master rotation and erasure need to know
-// nothing of objects, and a device that can neither import nor export serves them.
+// A KMIP object is a secret that is handed out to clients. Each object is stored as a key of its own. The key's only version is an
+// AES key that never leaves the HSMs, and the secret is encrypted under that version. States, grants, backups, master rotation and
+// erasure therefore need no special case for objects, and even a device that can neither import nor export keys can serve objects.
 
 // Actions on KMIP objects. A client's Revoke is ActionRevoke.
 const (
@@ -28,7 +28,7 @@ const (
 	ActionSetFolder     Action = "key.kmip-folder"
 )
 
-// ObjectAlgorithm is that of the key that protects an object.
+// ObjectAlgorithm is the algorithm of the key that protects an object.
 const ObjectAlgorithm = "aes-256-gcm"
 
 // Limits of KMIP objects.
@@ -64,12 +64,13 @@ type Content struct {
 	SecretType uint32     `cbor:"6,keyasint,omitempty"` // Secret Data Type
 }
 
-// Object is what a key has that is a KMIP object. States share it, so it is replaced and never modified.
+// Object holds the extra fields of a key that is a KMIP object. States share the record, so it is replaced and never modified.
 type Object struct {
 	Content   `cbor:"1,keyasint,omitzero"`
 	Sealed    []byte `cbor:"2,keyasint,omitempty"` // the secret, encrypted with version 1 of the key
 	LongNonce bool   `cbor:"3,keyasint,omitempty"` // of Sealed
-	// Digest is the SHA-256 of a secret that the cluster generated. A registered one has none, because it may be a guessable password.
+	// Digest is the SHA-256 of a secret that the cluster generated. A registered secret has no digest, because it may be a guessable
+	// password.
 	Digest     []byte      `cbor:"4,keyasint,omitempty"`
 	Registered bool        `cbor:"5,keyasint,omitempty"` // a client supplied the secret
 	Attributes []Attribute `cbor:"6,keyasint,omitempty"`
@@ -83,9 +84,9 @@ type Object struct {
 	Revision    uint64 `cbor:"11,keyasint,omitempty"` // index of the last change of this record
 	Replaces    KeyID  `cbor:"12,keyasint,omitempty"`
 	ReplacedBy  KeyID  `cbor:"13,keyasint,omitempty"`
-	Hidden      bool   `cbor:"30,keyasint,omitempty" level:"3"` // DestroyedAt is an officer's doing
+	Hidden      bool   `cbor:"30,keyasint,omitempty" level:"3"` // an officer, and not a client, has set DestroyedAt
 
-	// Identifier and InitialAt are those that an imported object had on its former server: see ImportObject.
+	// Identifier and InitialAt are the values that an imported object had on its former server: see ImportObject.
 	Identifier string `cbor:"31,keyasint,omitempty" level:"3"`
 	InitialAt  Time   `cbor:"32,keyasint,omitempty" level:"3"`
 }
@@ -136,8 +137,8 @@ func validAttributes(all []Attribute) error {
 	return nil
 }
 
-// ObjectState is an object's own state at a time; clients see ShownState. The key's version is active from the beginning, because some
-// databases never activate their keys, and only an active version can be suspended.
+// ObjectState returns an object's own state at the given time. Clients see ShownState instead. The key's version is active from the
+// beginning, because some databases never activate their keys, and only an active version can be suspended.
 func (k *Key) ObjectState(now Time) KeyState {
 	v, o := k.PrimaryVersion(), k.Object
 	reached := func(t Time) bool { return !t.IsZero() && !t.After(now) }
@@ -186,8 +187,8 @@ func (k Key) errObjectIsFixed() error {
 		"its client replaces it, and you can suspend it", k.Name)
 }
 
-// The index of objects has an entry for each term of each object that clients can find: the term, then the key's name. A term is
-// a hash, so that all have one length whatever clients put into their names.
+// The index of objects has an entry for each term of each object that clients can find. An entry is the term followed by the key's
+// name. A term is a hash, so that all terms have the same length whatever clients put into their names.
 const termSize = 16
 
 var everyObject = strings.Repeat("\x00", termSize)
@@ -199,7 +200,8 @@ func (a Attribute) term() string {
 	return string(sum[:termSize])
 }
 
-// scheduledTerm replaces the term of a name while its object awaits destruction, so that no other search meets the object.
+// scheduledTerm returns the term under which a name is indexed while its object awaits destruction, so that ordinary searches do not
+// find the object.
 func scheduledTerm(term string) string {
 	return Attribute{Name: "Scheduled", Value: []byte(term)}.term()
 }
@@ -232,7 +234,7 @@ func (k *Key) located() bool {
 	return k.Object != nil && k.Object.DestroyedAt.IsZero() && k.hasMaterial() && !k.PrimaryVersion().State.Doomed()
 }
 
-// indexObject adds a key's entries to the index, or with a negative number removes them.
+// indexObject adds a key's entries to the index, or removes them if by is negative.
 func (k *Key) indexObject(s *State, by int) {
 	for _, term := range k.objectTerms() {
 		if by < 0 {
@@ -243,7 +245,7 @@ func (k *Key) indexObject(s *State, by int) {
 	}
 }
 
-// ObjectFilter chooses objects. A field that is zero chooses all.
+// ObjectFilter selects objects. A zero field matches every object.
 type ObjectFilter struct {
 	ID              KeyID // see Key.ObjectIdentifier
 	Type            ObjectType
@@ -267,7 +269,7 @@ func unsetOr[T comparable](want, have T) bool {
 	return want == unset || want == have
 }
 
-// term is the narrowest one that all chosen objects have.
+// term returns the most selective index term that every matching object has.
 func (f ObjectFilter) term() string {
 	for _, name := range []string{AttributeName, AttributeGroup} {
 		if i := slices.IndexFunc(f.Attributes, func(a Attribute) bool { return a.Name == name }); i >= 0 {
@@ -277,8 +279,9 @@ func (f ObjectFilter) term() string {
 	return everyObject
 }
 
-// Objects lists by name the objects at or below a path that a filter chooses at a time, as far as Locate returns them.
-// With a name or a group in the filter, it looks only at the objects that have it. The records must not be modified.
+// Objects returns the objects at or below a path that match the filter at the given time, sorted by name. It includes only objects
+// that Locate returns. If the filter has a name or a group, only the objects with that attribute are examined. The records must not
+// be modified.
 func (s *State) Objects(folder Scope, f ObjectFilter, now Time) (found []*Key) {
 	return s.objectsWith(f.term(), folder, f, now)
 }

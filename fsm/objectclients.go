@@ -12,15 +12,18 @@ const (
 	// MaxClientAddresses bounds the addresses that are told apart for one certificate.
 	MaxClientAddresses = 16
 
-	// otherAddresses stands for all further ones. Nothing removes it, so the certificate counts as in use until it is revoked.
+	// otherAddresses stands for all addresses beyond MaxClientAddresses. It is never removed, so the certificate counts as in use
+	// until it is revoked.
 	otherAddresses = "others"
 )
 
-// RecordClientAddress says that a machine has a certificate. Replicas share copies of one, and often only the primary renews it. A
-// database may call only when it starts, so the state has to remember who still holds the old one.
+// RecordClientAddress records that a machine has a certificate. Database replicas share copies of one certificate, and often only the
+// primary renews it. A database may call only when it starts, so the state has to remember which machines still hold the old
+// certificate.
 //
-// The first time that an address shows a certificate, it leaves the holder's certificates that expire sooner. If it then shows one of
-// those again, it stays there: several machines may be behind it.
+// When an address first presents a certificate, the address is removed from the holder's certificates that expire sooner. If the
+// address then presents such an older certificate again, it stays recorded for that certificate, because several machines may share
+// the address.
 type RecordClientAddress struct {
 	Serial  string `cbor:"1,keyasint,omitempty"`
 	Address string `cbor:"2,keyasint,omitempty"` // an IP address
@@ -59,8 +62,8 @@ func (c RecordClientAddress) apply(x *execution) error {
 	return nil
 }
 
-// CertificatesInUse lists the KMIP clients' certificates that end by a time, although a machine still holds them. Expired ones are
-// among them until they are revoked. The records must not be modified.
+// CertificatesInUse returns the KMIP clients' certificates that expire by the given time, although a machine still holds them.
+// Expired certificates are included until they are revoked. The records must not be modified.
 func (s *State) CertificatesInUse(by Time) (found []*Certificate) {
 	clients := s.objectClients()
 	s.certificates.Scan(func(_ string, c *Certificate) bool {
@@ -72,9 +75,9 @@ func (s *State) CertificatesInUse(by Time) (found []*Certificate) {
 	return found
 }
 
-// ObjectClientsEnding lists the KMIP clients that have a certificate which ends by a time, and was neither renewed nor revoked, or
-// is still in use. Each issued certificate counts by itself, since replicas share a name. A client whose certificates have all expired
-// stays listed.
+// ObjectClientsEnding returns the KMIP clients with a certificate that expires by the given time, and that either was neither renewed
+// nor revoked, or is still in use. Each issued certificate counts separately, because replicas share a name. A client whose
+// certificates have all expired stays listed.
 func (s *State) ObjectClientsEnding(now, by Time) (ending []Who) {
 	for _, c := range s.ObjectCertificatesEnding(now, by) {
 		ending = append(ending, WhoOf(ActorOf(s.cluster.ID, c.Role, c.Name)))
@@ -83,7 +86,8 @@ func (s *State) ObjectClientsEnding(now, by Time) (ending []Who) {
 	return slices.Compact(ending)
 }
 
-// ObjectCertificatesEnding lists the certificates behind ObjectClientsEnding, in no order and some perhaps twice.
+// ObjectCertificatesEnding returns the certificates for which ObjectClientsEnding lists a client. They are in no order, and a
+// certificate may appear twice.
 func (s *State) ObjectCertificatesEnding(now, by Time) []*Certificate {
 	clients := s.objectClients()
 	type line struct {
@@ -110,7 +114,7 @@ func (s *State) ObjectCertificatesEnding(now, by Time) []*Certificate {
 	return ending
 }
 
-// objectClients are those whose grants name a use of objects, or give one by a role on a path that has objects.
+// objectClients returns the identities whose grants name a use of objects, or whose role allows fetching on a path that has objects.
 func (s *State) objectClients() map[Who]bool {
 	clients := map[Who]bool{}
 	for _, g := range s.Access().Grants() {

@@ -21,7 +21,8 @@ func (c CreateObject) key() KeyName {
 
 func (c CreateObject) concerns(_ *State, r *Resource) { r.Key, r.Class = nil, ClassStandard }
 
-// dated: an activation date changes nothing for a Get, so a database that sends one does not wait for the clocks.
+// dated ignores the activation date, because that date does not affect a Get. A database that sends an activation date therefore need
+// not wait for good clocks.
 func (c CreateObject) dated() bool { return !c.Object.DeactivateAt.IsZero() }
 
 func (c CreateObject) apply(x *execution) error {
@@ -55,7 +56,8 @@ func validObjectDates(dates ...Time) error {
 	return nil
 }
 
-// add stores a checked object. It takes class and labels from the key that it replaces, which has no id if there is none.
+// add stores an object that has passed its checks. The object takes its class and labels from replaced, which has no id if the object
+// replaces no key.
 func (c CreateObject) add(x *execution, replaced Key) {
 	o := c.Object
 	o.DestroyedAt, o.ChangedAt, o.Revision, o.Replaces, o.ReplacedBy = 0, x.state.now, x.index, replaced.ID, ""
@@ -73,7 +75,7 @@ func (c CreateObject) add(x *execution, replaced Key) {
 	k.addVersion(x, c.Material, 0, x.deed.Action, origin{}, detail)
 }
 
-// nilIfEmpty gives a list the form in which a snapshot returns it.
+// nilIfEmpty returns nil for an empty list, because that is how the list comes back from a snapshot.
 func nilIfEmpty(all []Attribute) []Attribute {
 	if len(all) == 0 {
 		return nil
@@ -81,7 +83,7 @@ func nilIfEmpty(all []Attribute) []Attribute {
 	return all
 }
 
-// namesDetail puts the names that clients know an object by into the log, which outlasts them.
+// namesDetail formats the names by which clients know an object for an event, so that the log still has them when the object is gone.
 func namesDetail(all []Attribute) (detail string) {
 	for _, a := range all {
 		if a.Name == AttributeName {
@@ -121,7 +123,7 @@ func (x *execution) findVisible(name KeyName, revision uint64) (Key, error) {
 	return k, nil
 }
 
-// putObject stores a key with another record of its object.
+// putObject stores the key with a new record of its object, and emits the event.
 func (k Key) putObject(x *execution, o Object, e Event) {
 	o.ChangedAt, o.Revision, o.Attributes = x.state.now, x.index, nilIfEmpty(o.Attributes)
 	k.Object, k.Revision = &o, x.index
@@ -131,10 +133,11 @@ func (k Key) putObject(x *execution, o Object, e Event) {
 	x.emit(e)
 }
 
-// RekeyObject makes an object that replaces another one, and takes its names away. The old one keeps its bytes and its state.
+// RekeyObject creates an object that replaces an old object, and removes the old object's names. The old object keeps its bytes and
+// its state.
 type RekeyObject struct {
-	Name     KeyName      `cbor:"1,keyasint,omitempty"` // of the old one
-	Revision uint64       `cbor:"2,keyasint,omitempty"` // of the old one, from which the attributes were copied
+	Name     KeyName      `cbor:"1,keyasint,omitempty"` // of the old object
+	Revision uint64       `cbor:"2,keyasint,omitempty"` // of the old object, from which the attributes were copied
 	Next     CreateObject `cbor:"3,keyasint,omitzero"`
 }
 
@@ -143,7 +146,7 @@ func (c RekeyObject) dated() bool  { return c.Next.dated() }
 
 func (c RekeyObject) concerns(_ *State, r *Resource) { r.Also = []Action{ActionUpdateObject} }
 
-// Folder is the path above a key; empty if there is none.
+// Folder returns the path above a key, or "" if the key is in no folder.
 func (n KeyName) Folder() string { return string(n[:max(0, strings.LastIndexByte(string(n), '/'))]) }
 
 func (c RekeyObject) apply(x *execution) error {
@@ -153,7 +156,7 @@ func (c RekeyObject) apply(x *execution) error {
 		return err
 	case c.Next.Folder != c.Name.Folder():
 		return invalid("a replacement belongs in the folder of the object that it replaces")
-	case x.state.objectStopped(&old): // else its name would work again
+	case x.state.objectStopped(&old): // a replacement would make the stopped object's name work again
 		return refuse(CodeState, "object %s is suspended or held, and cannot be replaced until an officer lifts that", c.Name)
 	}
 	var had []Attribute
@@ -188,7 +191,7 @@ type UpdateObject struct {
 func (c UpdateObject) key() KeyName { return c.Name }
 func (c UpdateObject) dated() bool  { return !c.DeactivateAt.IsZero() }
 
-// grows: an activation must not wait for a disk.
+// grows is false for an activation, which must not wait for disk space.
 func (c UpdateObject) grows(*State) bool { return !c.Activate }
 
 func (c UpdateObject) apply(x *execution) error {
@@ -221,7 +224,8 @@ func (c UpdateObject) apply(x *execution) error {
 	return nil
 }
 
-// changes describes an update for the log. Of the values it shows only names: the others can be anything that a client knows.
+// changes describes an update for the log. It shows only the values of Name attributes, because a client may put anything that it
+// knows into the other attributes.
 func (o Object) changes(was Object) string {
 	var changed []string
 	for _, a := range slices.Concat(o.Attributes, was.Attributes) {
@@ -255,7 +259,7 @@ type DestroyObject struct {
 
 func (c DestroyObject) key() KeyName { return c.Name }
 
-// concerns: hiding stops an object that is in use, as a suspension does.
+// concerns also requires the right to suspend in order to hide an object, because hiding stops an object that is in use.
 func (c DestroyObject) concerns(_ *State, r *Resource) {
 	if c.Hide {
 		r.Also = []Action{ActionSuspend}
@@ -306,7 +310,7 @@ func (c RestoreObject) apply(x *execution) error {
 	if k.Object.DestroyedAt.IsZero() {
 		return refuse(CodeState, "object %s was not destroyed by a client, so there is nothing to restore", c.Name)
 	}
-	if !k.PrimaryVersion().State.Doomed() { // else cancelling the destruction asks
+	if !k.PrimaryVersion().State.Doomed() { // otherwise the names are checked when the destruction is cancelled
 		err = x.keepNamesUnique(k.Name, k.Object.Attributes, nil)
 	}
 	if err := cmp.Or(err, ValidReason(c.Reason), x.demand(k.Class, x.deed.Action)); err != nil {

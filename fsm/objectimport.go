@@ -17,13 +17,14 @@ type ImportObject struct {
 func (c ImportObject) key() KeyName { return c.New.key() }
 func (c ImportObject) dated() bool  { return c.New.dated() }
 
-// concerns: a deny of creation must not be got round by an import.
+// concerns also requires the right to create objects, so that an import cannot bypass a deny rule for creation.
 func (c ImportObject) concerns(s *State, r *Resource) {
 	c.New.concerns(s, r)
 	r.Also = []Action{ActionCreateObject}
 }
 
-// requested leaves out what differs in each attempt. The secret may be a password, so approvers get no hash of it.
+// requested returns the command without the fields that differ in each attempt. The secret may be a password, so approvers get no
+// hash of it.
 func (c ImportObject) requested() Command {
 	c.New.ID, c.New.Material, c.New.Object.Sealed, c.New.Object.LongNonce = "", Material{}, nil, false
 	return c
@@ -67,8 +68,8 @@ func identifierTerm(identifier string) string {
 	return Attribute{Name: "Unique Identifier", Value: []byte(identifier)}.term()
 }
 
-// ImportedObjects lists the objects that were imported under an identifier. The folder's own object hides those of folders below
-// it, which are found only while Locate returns them. The records must not be modified.
+// ImportedObjects returns the objects that were imported under an identifier. If the folder itself has such an object, only that
+// object is returned. Objects in folders below it are found only while Locate returns them. The records must not be modified.
 func (s *State) ImportedObjects(folder Scope, identifier string) (found []*Key) {
 	if own := s.KeyRecord(KeyName(string(folder) + "/" + identifier)); own != nil && own.Object != nil && own.Object.Identifier == identifier {
 		return []*Key{own}

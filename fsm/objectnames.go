@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// A database that finds two objects under its key's name may use neither. Only objects that Locate returns hold a name, so
-// every command by which an object gains a name, or returns to Locate, asks keepNamesUnique.
+// A database that finds two objects under its key's name may refuse to use either. Only objects that Locate returns hold a name, so
+// every command that gives an object a name, or makes Locate return it again, calls keepNamesUnique.
 
 // MaxObjectFolders bounds the folders that demand unique names.
 const MaxObjectFolders = 10_000
@@ -19,7 +19,7 @@ type uniqueFolder struct {
 	Folder string `cbor:"1,keyasint,omitempty" level:"3"`
 }
 
-// UniqueNamesIn returns the outermost folder, at or above this one, that demands unique names; empty if there is none.
+// UniqueNamesIn returns the outermost folder, at or above the given folder, that demands unique names, or "" if there is none.
 func (s *State) UniqueNamesIn(folder string) (outermost string) {
 	for ; folder != ""; folder = KeyName(folder).Folder() {
 		if _, marked := s.uniqueFolders.Get(folder); marked {
@@ -29,7 +29,7 @@ func (s *State) UniqueNamesIn(folder string) (outermost string) {
 	return outermost
 }
 
-// SetObjectFolder says whether a folder demands unique names. Duplicates that it has already stay until an officer removes them.
+// SetObjectFolder sets whether a folder demands unique names. Existing duplicates stay until an officer removes them.
 type SetObjectFolder struct {
 	Folder      string `cbor:"1,keyasint,omitempty"`
 	UniqueNames bool   `cbor:"2,keyasint,omitempty"`
@@ -56,7 +56,7 @@ func (c SetObjectFolder) apply(x *execution) error {
 	return nil
 }
 
-// namesakes yields the objects at or below a folder that Locate returns for an attribute, except for one.
+// namesakes yields the objects at or below a folder that Locate returns for an attribute, skipping the key named except.
 func (s *State) namesakes(folder string, a Attribute, except KeyName) iter.Seq[*Key] {
 	return func(yield func(*Key) bool) {
 		prefix := a.term() + folder + "/"
@@ -66,8 +66,8 @@ func (s *State) namesakes(folder string, a Attribute, except KeyName) iter.Seq[*
 	}
 }
 
-// keepNamesUnique refuses names that an object gains, if its folder demands unique ones and another object has them.
-// had are the attributes under which Locate returns it already.
+// keepNamesUnique refuses a name that an object gains, if its folder demands unique names and another object has that name. has holds
+// the object's new attributes, and had holds the attributes under which Locate returns it already.
 func (x *execution) keepNamesUnique(name KeyName, has, had []Attribute) error {
 	folder := x.state.UniqueNamesIn(name.Folder())
 	for _, a := range has {
@@ -82,7 +82,7 @@ func (x *execution) keepNamesUnique(name KeyName, has, had []Attribute) error {
 	return nil
 }
 
-// SharesName reports whether Locate returns an object together with another one of the same name and folder.
+// SharesName reports whether Locate returns both this object and another object with the same name in the same folder.
 func (s *State) SharesName(k *Key) bool {
 	if !k.located() {
 		return false
@@ -116,8 +116,8 @@ func (s *State) FoldersWithDuplicates() []string {
 	return slices.Compact(found)
 }
 
-// RenameObject gives an object one name in place of all that it has. It also applies to an object that Locate does not return, so
-// that such an object can come back after another one has taken its name.
+// RenameObject replaces all names of an object with a single name. It also applies to an object that Locate does not return, so that
+// such an object can come back after another object has taken its name.
 type RenameObject struct {
 	Name   KeyName `cbor:"1,keyasint,omitempty"`
 	To     string  `cbor:"2,keyasint,omitempty"`
@@ -162,8 +162,8 @@ func (c RenameObject) renamed(s *State, k *Key) ([]Attribute, error) {
 	return all, cmp.Or(validText("the new name", c.To, MaxAttributesBytes), ValidReason(c.Reason), validAttributes(all))
 }
 
-// AtLevel returns the command that renames the object in this state. Below the level of RenameObject that is a client's update,
-// which takes a client's right.
+// AtLevel returns the command that renames the object at the state's feature level. Below the level of RenameObject, that command is
+// a client's UpdateObject, which needs a client's right.
 func (c RenameObject) AtLevel(s *State) (Command, Result) {
 	k := s.KeyRecord(c.Name)
 	if s.FeatureLevel() >= objectRepairLevel || k == nil || k.Object == nil {
@@ -194,8 +194,9 @@ func (c ChangeKey) checkObject(x *execution, k Key) error {
 	return x.keepNamesUnique(k.Name, k.Object.Attributes, nil)
 }
 
-// revived undoes an object's deactivation together with its destruction, because the destruction required it. An object cannot be
-// rotated, and some databases start only on an active key. A suspension stays, and so does a compromise.
+// revived returns an object's version with its deactivation undone when its destruction is cancelled, because the destruction
+// required the deactivation. An object cannot be rotated, and some databases start only on an active key. A suspension stays, and so
+// does a compromise.
 func (c ChangeKey) revived(x *execution, k *Key, v KeyVersion) KeyVersion {
 	if c.Action != ActionCancelDestroy || k.Object == nil || v.State != StateDeactivated || x.state.FeatureLevel() < objectRepairLevel {
 		return v
@@ -204,7 +205,7 @@ func (c ChangeKey) revived(x *execution, k *Key, v KeyVersion) KeyVersion {
 	if v.State, v.Reason = StateActive, ""; v.Suspension != nil {
 		v.State, v.Reason = StateSuspended, v.Suspension.Reason
 	}
-	if v.Dates != nil && !v.Dates.DeactivateAt.After(x.state.now) { // or it would fall due again
+	if v.Dates != nil && !v.Dates.DeactivateAt.After(x.state.now) { // a past date would deactivate the object again
 		v.Dates = v.Dates.without(func(d *Dates) { d.DeactivateAt = 0 })
 	}
 	return v

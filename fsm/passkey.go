@@ -20,14 +20,15 @@ const (
 	MaxOwnPasskeys = 8 // of one person
 )
 
-// approvePasskey names the custodian's approval that every new passkey needs. No rule can replace it.
+// approvePasskey names the custodian's approval that every new passkey needs. No approval rule can replace it.
 const approvePasskey = "passkey"
 
-// Passkey is a WebAuthn credential with which a member of groups approves. Unlike a SecurityKey, it was itself approved.
+// Passkey is a WebAuthn credential with which a member of a group approves requests. Unlike a SecurityKey, a passkey needs approval
+// itself before it is recorded.
 type Passkey struct {
 	Holder Member `cbor:"1,keyasint,omitzero" level:"3"`
-	// Groups are those for which it counts, sorted. Their approvers have signed for it, and those of a group that the holder joins
-	// later have not.
+	// Groups are the groups for which the passkey counts, sorted. Their approvers have signed for the passkey. A group that the
+	// holder joins later is not added, because its approvers have not signed.
 	Groups     []string `cbor:"2,keyasint,omitempty" level:"3"`
 	Name       string   `cbor:"3,keyasint,omitempty" level:"3"`
 	Credential []byte   `cbor:"4,keyasint,omitempty" level:"3"` // the authenticator's id for it
@@ -36,7 +37,7 @@ type Passkey struct {
 	At         Time     `cbor:"7,keyasint,omitempty" level:"3"`
 }
 
-// ID is the first 80 bits of the hash of its public key, in hex.
+// ID returns the first 80 bits of the hash of the passkey's public key, in hex.
 func (p *Passkey) ID() string { return passkeyID(p.Key) }
 
 func passkeyID(key []byte) string {
@@ -46,21 +47,21 @@ func passkeyID(key []byte) string {
 
 func (p *Passkey) subject() string { return "passkey/" + p.ID() }
 
-// Passkeys answers who has which passkey.
+// Passkeys is a read-only view of the recorded passkeys.
 type Passkeys struct{ state *State }
 
-// Passkeys of all approvers.
+// Passkeys returns the view of all approvers' passkeys.
 func (s *State) Passkeys() Passkeys { return Passkeys{s} }
 
-// All lists them by id. They must not be modified.
+// All returns the passkeys, sorted by id. They must not be modified.
 func (ps Passkeys) All() []*Passkey { return ps.state.passkeys.Values() }
 
-// Of lists those of one identity.
+// Of returns the passkeys of one identity.
 func (ps Passkeys) Of(who Who) []*Passkey {
 	return slices.DeleteFunc(ps.All(), func(p *Passkey) bool { return p.Holder.Who != who })
 }
 
-// withKey returns nil if no passkey has the public key.
+// withKey returns the passkey that has the public key, or nil.
 func (ps Passkeys) withKey(key []byte) *Passkey {
 	if p, found := ps.state.passkeys.Get(passkeyID(key)); found && bytes.Equal(p.Key, key) {
 		return p
@@ -68,7 +69,8 @@ func (ps Passkeys) withKey(key []byte) *Passkey {
 	return nil
 }
 
-// RequestPage is the address of a request's page in the console, or of the list for an empty id. It is empty without a PasskeyAddress.
+// RequestPage returns the URL of a request's page in the console, or of the list of requests if id is empty. It returns "" if the
+// cluster has no PasskeyAddress.
 func (ps Passkeys) RequestPage(id string) string {
 	switch address := ps.state.cluster.PasskeyAddress; {
 	case address == "":
@@ -94,8 +96,9 @@ func (as Approvals) standing() func(Member) bool {
 	}
 }
 
-// Seats returns the member as whom a caller can add a passkey, and that member's groups. It returns no groups if they can add none.
-// A token does not say which certificate is its holder's, so it stands for the first one that a group names.
+// Seats returns the member as whom a caller can add a passkey, and that member's groups. It returns no groups if the caller cannot
+// add a passkey. A token does not say which certificate its holder has, so the first of the holder's certificates that a group names
+// is used.
 func (ps Passkeys) Seats(who Actor, shown Credential) (holder Member, groups []string) {
 	own, byCertificate := ps.state.Approvals().recorded(who, shown.Serial, shown.Key)
 	stands, name := ps.state.Approvals().standing(), WhoOf(who)
@@ -109,8 +112,8 @@ func (ps Passkeys) Seats(who Actor, shown Credential) (holder Member, groups []s
 	return holder, groups
 }
 
-// AddPasskey records a passkey of the caller. It needs the approvals that a new member of its groups needs, and always a custodian's:
-// an administrator can invent a rule and its approvers, but no custodian.
+// AddPasskey records a passkey of the caller. It needs the approvals that a new member of its groups needs. It always needs a
+// custodian's approval too, because an administrator can invent a rule and its approvers, but cannot invent a custodian.
 type AddPasskey struct {
 	Passkey Passkey `cbor:"1,keyasint,omitzero"` // without At
 }
@@ -141,7 +144,7 @@ func (c AddPasskey) apply(x *execution) error {
 	return nil
 }
 
-// NoPasskeyAddress is the refusal of a cluster that has none.
+// NoPasskeyAddress is the message with which a cluster that has no PasskeyAddress refuses a passkey.
 const NoPasskeyAddress = "the cluster has no address for passkeys yet: an administrator sets it with conclave passkey address"
 
 func (p *Passkey) check(x *execution) error {
@@ -165,7 +168,7 @@ func (p *Passkey) check(x *execution) error {
 		validText("the name", p.Name, maxShort))
 }
 
-// fresh refuses a key that the cluster knows in another capacity, and one too many.
+// fresh refuses a passkey that is recorded already, is the holder's second factor, is compromised, or would exceed a limit.
 func (p *Passkey) fresh(s *State) error {
 	ps := s.Passkeys()
 	switch _, taken := s.passkeys.Get(p.ID()); {
@@ -182,7 +185,7 @@ func (p *Passkey) fresh(s *State) error {
 	return nil
 }
 
-// RevokePasskeys revokes one passkey of a person, or all of them. It waits for nobody.
+// RevokePasskeys revokes one passkey of a person, or all of their passkeys. It needs no approval.
 type RevokePasskeys struct {
 	Who    Who    `cbor:"1,keyasint,omitempty"`
 	ID     string `cbor:"2,keyasint,omitempty"` // empty: all
@@ -216,8 +219,8 @@ func (c RevokePasskeys) replay(r *restore) Taken {
 	return r.repeat(clusterSubject, c)
 }
 
-// revokePasskeys forgets them, so they stay revoked when their holder is accepted again. Every command that calls it is replayed by
-// a restore.
+// revokePasskeys deletes the chosen passkeys, so that they stay revoked when their holder is accepted again. A restore replays every
+// command that calls this function.
 func (x *execution) revokePasskeys(chosen func(*Passkey) bool, reason string) {
 	for _, p := range x.state.Passkeys().All() {
 		if chosen(p) {
@@ -230,14 +233,15 @@ func (x *execution) revokePasskeys(chosen func(*Passkey) bool, reason string) {
 	}
 }
 
-// revokePasskeysOf is for revoked certificates. Any one of them is enough, because its thief may have asked for the passkey.
+// revokePasskeysOf revokes the passkeys that belong to revoked certificates. Any one revoked certificate of the same origin is
+// enough, because an attacker who stole it may have requested the passkey.
 func (x *execution) revokePasskeysOf(revoked []Certificate) {
 	x.revokePasskeys(func(p *Passkey) bool {
 		return slices.ContainsFunc(revoked, func(c Certificate) bool { return c.origin() == p.Holder.Origin })
 	}, "a certificate of its holder was revoked")
 }
 
-// unseatPasskeys takes a group from the passkeys of those who have left it, and revokes a passkey that loses its last group.
+// unseatPasskeys removes a group from the passkeys of the members who have left it, and revokes a passkey that loses its last group.
 func (x *execution) unseatPasskeys(g *Group) {
 	for _, p := range x.state.Passkeys().All() {
 		if slices.Contains(p.Groups, g.Name) && !slices.Contains(g.Members, p.Holder) {
@@ -249,8 +253,8 @@ func (x *execution) unseatPasskeys(g *Group) {
 	x.revokePasskeys(func(p *Passkey) bool { return len(p.Groups) == 0 }, "its holder has left group "+g.Name)
 }
 
-// SetPasskeyAddress records the origin of the console in which passkeys are used. Its host name is their relying party, so another
-// address revokes them all.
+// SetPasskeyAddress records the origin of the console in which passkeys are used. The origin's host name is the passkeys' relying
+// party, so changing the address revokes every passkey.
 type SetPasskeyAddress struct {
 	Address string `cbor:"1,keyasint,omitempty"`
 	Reason  string `cbor:"2,keyasint,omitempty"`
@@ -279,7 +283,7 @@ func (c SetPasskeyAddress) apply(x *execution) error {
 	if was == c.Address {
 		return refuse(CodeConflict, "the address for passkeys is already %s", was)
 	}
-	if err := x.demandIf(true, approveGrant); err != nil { // approvers are sent there, and log in
+	if err := x.demandIf(true, approveGrant); err != nil { // approvers are sent to this address, and log in there
 		return err
 	}
 	if n := x.state.passkeys.Len(); n > 0 {
@@ -297,7 +301,8 @@ func (c SetPasskeyAddress) apply(x *execution) error {
 	return nil
 }
 
-// replay replaces an address, whose name may have passed to somebody else. A first one restricts nothing.
+// replay repeats a change of the address, because the old host name may now belong to somebody else. It does not repeat the setting
+// of the first address, which restricts nothing.
 func (c SetPasskeyAddress) replay(r *restore) Taken {
 	if r.state.cluster.PasskeyAddress == "" {
 		return Taken{}

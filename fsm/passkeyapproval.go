@@ -9,10 +9,10 @@ import (
 	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
-// A passkey shows its holder nothing of what it signs, and the page comes from a node. So a rule says how many of its approvals may
-// come from passkeys (Approval.Passkeys), and the others need the approver's own program.
+// A passkey does not show its holder what it signs, and the page that shows the request comes from a node. A rule therefore says how
+// many of its approvals may come from passkeys (Approval.Passkeys). The other approvals need the approver's own program.
 
-// validPasskeys refuses a number that could never apply.
+// validPasskeys refuses a value of Approval.Passkeys that could never apply.
 func (a Approval) validPasskeys() error {
 	switch {
 	case a.Passkeys > a.Quorum:
@@ -23,7 +23,7 @@ func (a Approval) validPasskeys() error {
 	return nil
 }
 
-// strictest is the rule that is met exactly when both are. They have the same groups.
+// strictest returns the rule that is met exactly when both rules are met. The two rules must have the same groups.
 func (a Approval) strictest(other Approval) Approval {
 	ownProgram := max(a.Quorum-a.Passkeys, other.Quorum-other.Passkeys)
 	if other.Quorum > a.Quorum {
@@ -33,7 +33,7 @@ func (a Approval) strictest(other Approval) Approval {
 	return a
 }
 
-// passkeysFor lists the passkeys that count for a rule now. instead is as for members.
+// passkeysFor returns the passkeys that count for a rule now. If instead is not nil, it replaces the group of the same name.
 func (as Approvals) passkeysFor(a Approval, instead *Group) []*Passkey {
 	if a.Passkeys == 0 {
 		return nil
@@ -47,7 +47,8 @@ func (as Approvals) passkeysFor(a Approval, instead *Group) []*Passkey {
 	})
 }
 
-// capacity is the largest number of approvals that a rule can get now, without one person's. Empty leaves out nobody.
+// capacity returns the largest number of approvals that a rule can get now, not counting the person without. If without is empty,
+// everyone counts.
 func (as Approvals) capacity(a Approval, instead *Group, without Who) int {
 	count := func(passkeys uint32) int {
 		people := as.living(Approval{Groups: a.Groups, Passkeys: passkeys}, instead)
@@ -60,7 +61,7 @@ func (as Approvals) capacity(a Approval, instead *Group, without Who) int {
 	return n
 }
 
-// Capacity is the largest number of approvals that a rule can get now.
+// Capacity returns the largest number of approvals that a rule can get now.
 func (as Approvals) Capacity(a Approval) int { return as.capacity(a, nil, "") }
 
 // seatedByProvider reports whether a provider's user approves for a rule with a passkey. No administrator chooses such a name.
@@ -69,7 +70,8 @@ func (as Approvals) seatedByProvider(a Approval, who Actor) bool {
 	return who.Role() == RoleForeign && slices.ContainsFunc(as.passkeysFor(a, nil), theirs)
 }
 
-// countedByPasskey lists the people whose approval with a passkey counts for a rule, beside those who approved with their own program.
+// countedByPasskey returns the people whose approval with a passkey counts for a rule. It skips the people in beside, who have
+// approved with their own program.
 func (as Approvals) countedByPasskey(r *ChangeRequest, a Approval, beside []Who) (people []Who) {
 	if !slices.ContainsFunc(r.Consents, func(c Consent) bool { return c.Passkey != nil }) {
 		return nil
@@ -145,7 +147,7 @@ func (c DecideRequest) withPasskey(x *execution, r *ChangeRequest) error {
 	return nil
 }
 
-// gains refuses an approval with a passkey that would not count, or that would replace one of the same person that does.
+// gains refuses an approval with a passkey if it would not count, or if it would replace an approval by the same person that counts.
 func (as Approvals) gains(r, next *ChangeRequest, who Who) error {
 	counts := func(in *ChangeRequest) bool {
 		return slices.ContainsFunc(in.Needs, func(a Approval) bool { return slices.ContainsFunc(as.Counted(in, a), who.samePerson) })

@@ -11,9 +11,10 @@ import (
 // Sizes in bytes.
 const (
 	mlkemKeySize = 1184 // an ML-KEM-768 encapsulation key
-	// HybridBackupKeySize is that of an MLKEM1024-P384 public key.
+	// HybridBackupKeySize is the size of an MLKEM1024-P384 public key.
 	HybridBackupKeySize = 1568 + backupKeySize
-	// SecretCommitmentSize is a SHA-384 hash. ShareCommitmentSize is such a hash, and then the Ed25519 key of the share's drills.
+	// SecretCommitmentSize is the size of a SHA-384 hash. ShareCommitmentSize is the size of such a hash followed by the Ed25519 key
+	// of the share's drills.
 	SecretCommitmentSize = 48
 	ShareCommitmentSize  = 48 + signingKeySize
 	maxHybridRecipient   = 2048 // age1pq… has 1959
@@ -31,7 +32,7 @@ func HybridKeyMessage(n RosterNode, key []byte) []byte {
 	return domain("hybrid key").node(n).bytes(key)
 }
 
-// SignedBy reports whether the key is well formed, and is that of a node with these keys.
+// SignedBy reports whether the key is well formed, and signed by the given node.
 func (h HybridKey) SignedBy(n RosterNode) bool {
 	return len(h.Key) == mlkemKeySize && len(h.Signature) <= maxNodeSignature && n.Verifies(HybridKeyMessage(n, h.Key), h.Signature)
 }
@@ -51,7 +52,8 @@ type PublishHybridKey struct {
 
 func (c PublishHybridKey) by(_ *State, from NodeID) bool { return c.Node == from }
 
-// apply causes no event: the key gives nobody a right, and opens nothing without the exchange key that the custodians have signed.
+// apply emits no event, because the key grants no right, and decrypts nothing without the exchange key that the custodians have
+// signed.
 func (c PublishHybridKey) apply(x *execution) error {
 	n, known := x.state.Node(c.Node)
 	if !known {
@@ -72,13 +74,14 @@ func (m Master) PostQuantum() bool { return len(m.Backup) == HybridBackupKeySize
 func (d Deal) PostQuantum() bool { return Master{Backup: d.Backup}.PostQuantum() }
 
 // Hybrid reports whether every custodian of the next roster has published a post-quantum recipient. A new master key is post-quantum
-// exactly then, so that a custodian with an older program can still take part.
+// if and only if they all have, so that a custodian with an older program can still take part.
 func (c Ceremony) Hybrid() bool {
 	return len(c.Commitments) == len(c.Roster.Custodians) &&
 		!slices.ContainsFunc(c.Commitments, func(e EntropyCommitment) bool { return e.Recipient == "" })
 }
 
-// DealsPostQuantum reports the form in which a ceremony must deal. New shares of the master in force keep its form.
+// DealsPostQuantum reports whether a ceremony must deal a post-quantum master key. New shares of the current master key keep that
+// key's form.
 func (c Ceremony) DealsPostQuantum(inForce Master) bool {
 	if c.Purpose == PurposeCustodians {
 		return inForce.PostQuantum()
@@ -91,7 +94,8 @@ func RecipientMessage(c CeremonyID, nonce []byte, who CustodianName, recipient s
 	return domain("hybrid recipient").text(string(c)).bytes(nonce).text(string(who)).text(recipient)
 }
 
-// checkRecipient also keeps a post-quantum master from being replaced by a classical one.
+// checkRecipient verifies a custodian's post-quantum recipient. It requires a recipient if the master key is post-quantum, so that a
+// classical master key cannot replace it.
 func (c CommitEntropy) checkRecipient(s *State, open Ceremony) error {
 	if m, _ := s.Master(); c.Recipient == "" && m.PostQuantum() {
 		return refuse(CodeUnsupported, "the master key is post-quantum, and the program of custodian %s is too old for that: upgrade it",
@@ -103,10 +107,11 @@ func (c CommitEntropy) checkRecipient(s *State, open Ceremony) error {
 		checkSignature(open.Roster, c.Custodian, RecipientMessage(open.ID, open.Nonce, c.Custodian, c.Recipient), c.RecipientSignature))
 }
 
-// A change of custodians has no phase in which everybody speaks before the deal. So the deal leaves out the shares of newcomers, and the
-// dealing node adds each when its custodian has published a recipient. That way nobody has to run their command once more.
+// A change of custodians has no phase before the deal in which every custodian sends a message. The deal therefore leaves out the
+// shares of new custodians, and the dealing node adds each share once its custodian has published a recipient. No custodian then has
+// to run their command a second time.
 
-// knownRecipient is the post-quantum recipient of a custodian who is in the roster in force; empty for anybody else.
+// knownRecipient returns the post-quantum recipient of a custodian in the current roster, or "" for anyone else.
 func (s *State) knownRecipient(who Custodian) string {
 	roster, _ := s.Roster()
 	if i := slices.IndexFunc(roster.Custodians, who.Equal); i >= 0 && i < len(s.master.Recipients) {
@@ -115,7 +120,8 @@ func (s *State) knownRecipient(who Custodian) string {
 	return ""
 }
 
-// introduces reports whether the command is a newcomer's in such a change.
+// introduces reports whether the command publishes a new custodian's recipient, in a change of the custodians of a post-quantum
+// master key.
 func (c CommitEntropy) introduces(s *State) bool {
 	m, _ := s.Master()
 	return c.purpose(s) == PurposeCustodians && m.PostQuantum()
@@ -148,7 +154,7 @@ func (c Ceremony) Undealt() (all []EntropyCommitment) {
 	})
 }
 
-// complete adds newcomers' shares to a published deal, and changes nothing else of it.
+// complete adds the shares of new custodians to a published deal, and leaves the rest of the deal unchanged.
 func (c PublishDeal) complete(x *execution, open Ceremony) error {
 	if err := checkDealer(open, c.Boot); err != nil {
 		return err
@@ -166,7 +172,7 @@ func (c PublishDeal) complete(x *execution, open Ceremony) error {
 	return nil
 }
 
-// validHashCommitments checks those of a post-quantum deal: one to the secret, and then one to each share.
+// validHashCommitments checks the commitments of a post-quantum deal: first a commitment to the secret, and then one for each share.
 func validHashCommitments(commitments [][]byte, r Roster) error {
 	if len(commitments) != 1+len(r.Custodians) {
 		return invalid("a post-quantum deal for %d custodians needs one commitment more, not %d", len(r.Custodians), len(commitments))

@@ -12,18 +12,20 @@ import (
 type QuorumEnd struct {
 	Rule   string // such as "grant (2 of @officers)" or "use in class roots (2 of @officers)"
 	Quorum int
-	// At is the expiry that leaves too few. It is the time of the question if revoked or forgotten certificates already do.
+	// At is the expiry that leaves too few approvers. If revoked or forgotten certificates leave too few already, it is the time that
+	// was passed to QuorumEnds.
 	At     Time
 	Ending []Who // the approvers whose certificates are no longer valid now, or after At; sorted
 }
 
-// namedRule is a rule with the words by which people find it.
+// namedRule is an approval rule with the name under which it is shown to people.
 type namedRule struct {
 	Approval
 	name string
 }
 
-// groupRules lists the rules of the cluster, its classes and its wallets that name a group. Wallets with the same approvers share one.
+// groupRules returns the rules of the cluster, its classes and its wallets that name a group. Wallets with the same approvers share
+// one rule.
 func (as Approvals) groupRules() (all []namedRule) {
 	add := func(a Approval, what string) {
 		if len(a.Groups) > 0 {
@@ -67,7 +69,8 @@ func (as Approvals) originEnds() map[string]Time {
 	return ends
 }
 
-// at returns a view in which those members of a rule can approve whose certificates last until a time.
+// at returns a view of the approvals at time t. In it, a member of the rule can approve only if their certificate is still valid at
+// t.
 func (as Approvals) at(t Time, rule Approval, ends map[string]Time) Approvals {
 	as.assumed = map[string]bool{}
 	for _, m := range as.members(rule, nil) {
@@ -93,7 +96,7 @@ func (as Approvals) QuorumEnds(now Time) (all []QuorumEnd) {
 	return all
 }
 
-// quorumEnd returns the zero value for a rule that keeps its quorum.
+// quorumEnd returns when a rule loses its quorum, or the zero value if it never does.
 func (as Approvals) quorumEnd(rule namedRule, ends map[string]Time, now Time) QuorumEnd {
 	members := as.members(rule.Approval, nil)
 	dates := []Time{0} // before any expiry
