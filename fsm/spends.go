@@ -8,7 +8,7 @@ import (
 
 // Limits of the sliding windows. A transaction with one payment takes about 1 KB on each node until it leaves its window.
 const (
-	// MaxSpends of one wallet are inside its window, and MaxAllSpends of all wallets together.
+	// MaxSpends bounds the spends inside one wallet's window, and MaxAllSpends the spends of all wallets together.
 	MaxSpends    = 1_000_000
 	MaxAllSpends = 2_000_000
 
@@ -19,26 +19,26 @@ const (
 // amount that any of them has for it.
 type spend struct {
 	Wallet  KeyName `cbor:"1,keyasint,omitempty" level:"2"`
-	Index   uint64  `cbor:"2,keyasint,omitempty" level:"2"` // of the first one
+	Index   uint64  `cbor:"2,keyasint,omitempty" level:"2"` // the log index of the first transaction
 	ChainID uint64  `cbor:"3,keyasint,omitempty" level:"2"`
-	// Consumes is what every one of them uses up: see SignTransfer. Sharing an input with only some of them is not enough, because then
-	// two of the set could both be mined.
+	// Consumes is what every transaction of the set uses up: see SignTransfer. Sharing an input with only some of the
+	// transactions is not enough, because then two of the set could both be mined.
 	Consumes []string  `cbor:"4,keyasint,omitempty" level:"2"`
 	Signings []signing `cbor:"5,keyasint,omitempty" level:"2"` // the oldest first
 }
 
-// signing is the transactions of a spend that are for one transfer, and differ in their fees.
+// signing stands for the transactions of a spend that make the same transfer and differ in their fees.
 type signing struct {
 	Transfer [32]byte  `cbor:"1,keyasint,omitzero"` // its hash
 	Payments []Payment `cbor:"2,keyasint,omitempty"`
 	Fee      Units     `cbor:"3,keyasint,omitempty"` // the highest
-	ID       string    `cbor:"4,keyasint,omitempty"` // of the latest, like At and Rules
+	ID       string    `cbor:"4,keyasint,omitempty"` // of the latest transaction, like At and Rules
 	At       Time      `cbor:"5,keyasint,omitempty"`
 	Rules    uint64    `cbor:"6,keyasint,omitempty"` // the wallet's Revision
-	// Approval is what its approvers have signed; nil if it needed none.
+	// Approval holds the terms that the transfer's approvers have signed. It is nil if the transfer needed no approval.
 	Approval *approvedTerms `cbor:"7,keyasint,omitempty"`
 	Rescue   *rescueCharge  `cbor:"8,keyasint,omitempty" level:"3"`
-	By       Actor          `cbor:"9,keyasint,omitempty" level:"3"` // who had the first one signed
+	By       Actor          `cbor:"9,keyasint,omitempty" level:"3"` // who asked for the first transaction
 }
 
 type approvedTerms struct {
@@ -46,7 +46,7 @@ type approvedTerms struct {
 	Wallet     bool  `cbor:"2,keyasint,omitempty"` // by the wallet's approvers, and not only by those of its class
 }
 
-// windowIndex is what the state derives from spends, withdrawals and allowances, so that a decision does not depend on how many there are.
+// windowIndex is derived from spends, withdrawals and allowances, so that the cost of a decision does not depend on how many there are.
 type windowIndex struct {
 	totals   sorted[string, *big.Int] // see Wallet.total and the counters below
 	consumed sorted[string, *spend]   // by wallet and what it consumes
@@ -95,8 +95,8 @@ func (w windowIndex) count(wallet KeyName, what string) int64 {
 
 func endID(at Time, id string) string { return fmt.Sprintf("%016x%s", int64(at), id) }
 
-// slide forgets what has left its window. Like the forgetting of request ids it follows the log's time, whatever the entry is, so an
-// idle wallet takes no memory.
+// slide removes the records that have left their windows. Like the expiry of request ids, it follows the log's
+// time on every entry, so an idle wallet takes no memory.
 func (s *State) slide() { s.slideTo(s.now) }
 
 func (s *State) slideTo(t Time) {
@@ -109,7 +109,7 @@ func (s *State) slideTo(t Time) {
 	}
 }
 
-// At returns the state as it will be at a time if no entry comes before. It is for questions about wallets, whose windows slide.
+// At returns the state as it will be at t if no entry is applied before then. It serves queries about wallets, whose windows slide.
 func (s *State) At(t Time) *State {
 	next := s.copyPublished()
 	next.advance(t)
@@ -117,10 +117,10 @@ func (s *State) At(t Time) *State {
 	return next
 }
 
-// listed is the rules of a chain; their ChainRules are nil if the wallet has none for it.
+// listed returns the wallet's rules for a chain. The view's ChainRules is nil if the wallet has no rules for that chain.
 func (w *Wallet) listed(id uint64) chainView { return w.Account.Chain.view(w.Rules.Chain(id)) }
 
-// total is the id of a limit's running total; of the chain's fees if l is nil.
+// total returns the id of a limit's running total. If l is nil, it returns the id of the total of the chain's fees.
 func (w *Wallet) total(chain uint64, l *Limit) string {
 	if l == nil {
 		return inWallet(w.Key, formatUint(chain))
@@ -171,7 +171,7 @@ func (p *spend) id() string { return inWallet(p.Wallet, fmt.Sprintf("%016x", p.I
 
 func (p *spend) end(w *Wallet) Time { return p.Signings[0].At.Add(w.Rules.Period) }
 
-// link makes the spend known by what it consumes and by when it expires. Unlink is the inverse, with the same wallet record.
+// link indexes the spend by what it consumes and by when it expires. unlink undoes that, and must be given the same wallet record.
 func (p *spend) link(s *State, w *Wallet) {
 	for _, c := range p.Consumes {
 		s.windows.consumed.Set(inWallet(p.Wallet, c), p)
@@ -223,7 +223,7 @@ func (p *spend) signing(transfer [32]byte) *signing {
 	return nil
 }
 
-// with returns the spend after one more transaction.
+// with returns a copy of the spend that includes one more transaction.
 func (p *spend) with(g signing, consumes []string) *spend {
 	next := *p
 	if len(p.Signings) == 0 {
@@ -238,8 +238,9 @@ func (p *spend) with(g signing, consumes []string) *spend {
 	return &next
 }
 
-// replaced finds the spend that a transaction joins: one whose transactions all consume something that it consumes too. Among several it
-// prefers one with the same transfer, which may have an approval. If there is none, it returns a new spend without signings.
+// replaced returns the spend that a new transaction joins: a spend whose transactions all consume something that
+// the new transaction consumes too. Among several it prefers a spend with the same transfer, which may have an
+// approval. If there is no such spend, it returns a new spend without signings.
 func (ws Wallets) replaced(c *SignTransfer, transfer [32]byte) *spend {
 	found := &spend{Wallet: c.Name, ChainID: c.Transfer.ChainID}
 	for _, consumed := range c.Consumes {
@@ -251,8 +252,8 @@ func (ws Wallets) replaced(c *SignTransfer, transfer [32]byte) *spend {
 	return found
 }
 
-// recount gives a wallet other rules, and counts what is inside its window against them. Every later entry waits for this, so rules
-// that only change amounts, as a tightening during an attack does, cost nothing however full the window is.
+// recount stores a wallet's new rules, and counts the spends inside its window against them. Every later entry
+// waits for this work, so it is skipped for rules that only change amounts, as a tightening during an attack does.
 func (s *State) recount(was, next *Wallet) {
 	s.wallets.Set(next.Key, next)
 	samePeriod := next.Rules.Period == was.Rules.Period
@@ -281,7 +282,7 @@ func (s *State) recount(was, next *Wallet) {
 	s.slide()
 }
 
-// forgetAmounts removes a wallet's running totals. Unlike those of its counters, their ids begin with a digit.
+// forgetAmounts removes a wallet's running totals and keeps its counters. Only the ids of running totals begin with a digit.
 func (w windowIndex) forgetAmounts(wallet KeyName) {
 	var ids []string
 	w.totals.Ascend(inWallet(wallet, "0"), func(id string, _ *big.Int) bool {
@@ -302,9 +303,9 @@ func (f Family) sameGroups(a, b ChainRules) bool {
 		slices.EqualFunc(a.Limits, b.Limits, func(a, b Limit) bool { return a.Asset == b.Asset && slices.Equal(a.To, b.To) && a.sameParts(&b) })
 }
 
-// under returns the spend as it counts under a chain's new rules. A payment whose destination they drop goes on counting against the
-// limit that has the rest of its group. Otherwise striking an address from a list would free what was paid to it. Heirs caches
-// ChainRules.heir.
+// under returns the spend as it counts under a chain's new rules. If the new rules drop a payment's destination,
+// the payment still counts against the limit that has the rest of its group. Otherwise removing an address from a
+// list would free the amount that was paid to it. heirs caches ChainRules.heir.
 func (p *spend) under(chain, was chainView, heirs map[*Limit]string) *spend {
 	if chain.ChainRules == nil || was.ChainRules == nil {
 		return p

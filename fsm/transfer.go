@@ -11,7 +11,7 @@ import (
 // TransferKind says which rule decides about a transfer, beside the limits on its payments.
 type TransferKind string
 
-// The kinds of what wallets sign.
+// These are the kinds of transactions and messages that wallets sign.
 const (
 	KindTransfer     TransferKind = "transfer"     // payments and allowances, and nothing else
 	KindCancellation TransferKind = "cancellation" // it pays only a fee
@@ -31,7 +31,7 @@ var transferKinds = []TransferKind{KindTransfer, KindCancellation, KindCall, Kin
 
 // Limits of one transfer.
 const (
-	// MaxPayments fit into one event. Approvers can sign about half as many.
+	// MaxPayments is how many payments fit into one event. Approvers can sign about half as many.
 	MaxPayments = 500
 	// MaxMemo is in bytes.
 	MaxMemo = 512
@@ -47,11 +47,11 @@ type Transfer struct {
 	ChainID  uint64       `cbor:"2,keyasint,omitempty"` // 0 in a family without chain ids, and for a plain message
 	From     string       `cbor:"3,keyasint,omitempty"` // empty where a fee bump may add an input
 	Payments []Payment    `cbor:"4,keyasint,omitempty"` // without change
-	Contract string       `cbor:"5,keyasint,omitempty"` // that is called or verifies the message, or the Safe
+	Contract string       `cbor:"5,keyasint,omitempty"` // the contract that is called or verifies the message, or the Safe
 	Method   string       `cbor:"6,keyasint,omitempty"` // as in CallRule
 	Data     []byte       `cbor:"7,keyasint,omitempty"` // the calldata of a call, a plain message, or the digest of a typed one
 	Details  []string     `cbor:"8,keyasint,omitempty"` // the fields of a typed message, and the inner call of a Safe
-	// Inner is what a Safe pays. Those are not the wallet's funds, so they are shown and not counted.
+	// Inner lists the payments that a Safe makes. They do not spend the wallet's funds, so they are shown but not counted.
 	Inner      []Payment `cbor:"9,keyasint,omitempty"`
 	Withdrawal string    `cbor:"10,keyasint,omitempty"` // the id that a second service gave it
 
@@ -69,7 +69,8 @@ type Delegation struct {
 	Staked Units  `cbor:"2,keyasint,omitempty"`
 }
 
-// wellFormedKind reports whether the kind is known, and only a delegation has a Delegation, and no payments.
+// wellFormedKind reports whether the kind is known and fits the fields: a delegation has a Delegation and no
+// payments, and any other kind has no Delegation.
 func (t *Transfer) wellFormedKind() bool {
 	if t.Kind.delegates() {
 		return isAddress(t.Delegation.To) && t.Delegation.Staked.valid() && len(t.Payments) == 0
@@ -88,7 +89,7 @@ type Payment struct {
 	Withdrawal string `cbor:"6,keyasint,omitempty" level:"3"` // its own id, in place of the transfer's
 }
 
-// TakenFrom begins the only detail of a transfer that pays from another address's tokens. That address follows.
+// TakenFrom is the prefix of the only detail of a transfer that pays from another address's tokens. That address follows the prefix.
 const TakenFrom = "the tokens are taken from "
 
 // Owner is the address whose allowance the transfer draws on; empty if the sender pays.
@@ -154,7 +155,7 @@ func (t *Transfer) check(payable func(string) bool) error {
 	return t.checkWithdrawals()
 }
 
-// Hash is equal for the transactions that differ only in their nonces, inputs and fees.
+// Hash returns a digest that is the same for transactions that differ only in their nonces, inputs and fees.
 func (t *Transfer) Hash() [32]byte { return sha256.Sum256(must(encoding.Marshal(t))) }
 
 // Terms are what the cluster adds to a transfer for its approvers.

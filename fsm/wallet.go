@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// MaxWallets bounds the wallets of a cluster, because an import compares its key with each. An HD wallet is one.
+	// MaxWallets bounds the wallets of a cluster, because an import compares its key with every wallet. An HD wallet counts once.
 	MaxWallets = 10_000
 
 	approveWallet = "wallet" // the operation in the rule of a wallet's approvers
@@ -24,7 +24,7 @@ type Account struct {
 	Network  string `cbor:"2,keyasint,omitempty"` // if the family has several, and no chain ids
 	Script   string `cbor:"3,keyasint,omitempty"` // the kind of its addresses, if the family has several
 	Extended string `cbor:"4,keyasint,omitempty"` // the xpub of an HD wallet, with its origin
-	Address  string `cbor:"5,keyasint,omitempty"` // the first one
+	Address  string `cbor:"5,keyasint,omitempty"` // the wallet's first address
 
 	Multisig bool `cbor:"100,keyasint,omitempty" level:"3"` // its addresses are those of WalletRules.Descriptor, and it has none before
 }
@@ -38,7 +38,7 @@ type NewWallet struct {
 	Rules   WalletRules `cbor:"2,keyasint,omitzero"`
 }
 
-// Wallet is what a wallet has beside its key.
+// Wallet is the record that a wallet has in addition to its key.
 type Wallet struct {
 	Key      KeyName     `cbor:"1,keyasint,omitempty" level:"2"`
 	Account  Account     `cbor:"2,keyasint,omitzero" level:"2"`
@@ -46,7 +46,7 @@ type Wallet struct {
 	Created  uint64      `cbor:"4,keyasint,omitempty" level:"2"` // index
 	Revision uint64      `cbor:"5,keyasint,omitempty" level:"2"` // index at which it got these rules
 	BackedUp bool        `cbor:"6,keyasint,omitempty" level:"2"`
-	// Epoch is the one in which it was created or released. In a later one, the record of what it has spent may be incomplete.
+	// Epoch is the epoch in which the wallet was created or released. In a later epoch, the record of its spending may be incomplete.
 	Epoch      uint32 `cbor:"7,keyasint,omitempty" level:"2"`
 	ReleasedAt Time   `cbor:"8,keyasint,omitempty" level:"2"`
 
@@ -65,13 +65,13 @@ func (w *Wallet) Decided() uint64 { return max(w.Revision, w.Narrowed) }
 
 func (w *Wallet) id() KeyName { return w.Key }
 
-// Wallets answers what wallets there are, and what they have spent. What its methods return must not be modified.
+// Wallets is a view of the wallets and of what they have spent. The values that its methods return must not be modified.
 type Wallets struct{ state *State }
 
 // Wallets returns the view of the wallets.
 func (s *State) Wallets() Wallets { return Wallets{s} }
 
-// Of finds a wallet by its key's name; nil if there is none, or it is destroyed.
+// Of returns the wallet whose key has the given name, or nil if there is no such wallet or it is destroyed.
 func (ws Wallets) Of(name KeyName) *Wallet {
 	w, _ := ws.state.wallets.Get(name)
 	return w
@@ -87,8 +87,8 @@ func (ws Wallets) All(after KeyName) iter.Seq[*Wallet] {
 	}
 }
 
-// Held reports whether a wallet waits for its approvers after a restore or a recovery. Custodians can vouch that no revocation was lost,
-// but hardly that no signature was, so every new epoch holds every wallet.
+// Held reports whether a wallet waits for its approvers after a restore or a recovery. Custodians can vouch that no revocation
+// was lost, but they can hardly vouch that no signature was lost, so every new epoch holds every wallet.
 func (ws Wallets) Held(w *Wallet) bool { return w.Epoch != ws.state.cluster.Epoch }
 
 // approval is the rule of a wallet's approvers.
@@ -136,8 +136,8 @@ func (ws Wallets) find(name KeyName) (*Key, *Wallet, error) {
 	return k, w, nil
 }
 
-// permitRescue: the funds of a wallet that has ended must still be able to leave it. A suspension stops that too, unless a compromise
-// followed it, because a compromised version cannot be resumed.
+// permitRescue lets a compromised or deactivated wallet sign, because its funds must still be able to leave it. A suspension
+// stops a rescue too, unless a compromise followed the suspension, because a compromised version cannot be resumed.
 func (a *attempt) permitRescue(state KeyState) Permission {
 	switch state {
 	case StateCompromised, StateDeactivated:
@@ -191,7 +191,7 @@ func (n *NewWallet) check(x *execution, c CreateKey, from origin) error {
 	return x.state.Wallets().approval(n.Rules.Approvers).attainable(x)
 }
 
-// hasPrivateKey reports whether any version of any key is the private key of a public one. It looks at every key.
+// hasPrivateKey reports whether any version of any key holds the private key that matches public. It scans every key.
 func (s *State) hasPrivateKey(public []byte) (has bool) {
 	s.scanKeys(func(_ KeyName, k *Key) bool {
 		has = k.hasPrivateKey(public)
@@ -204,7 +204,7 @@ func (k *Key) hasPrivateKey(public []byte) bool {
 	return slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return len(v.Blob) > 0 && bytes.Equal(v.PublicKey, public) })
 }
 
-// notAWallet refuses to import a wallet's private key again, as whatever kind of key.
+// notAWallet refuses to import a wallet's private key again as any kind of key, because the copy would bypass the wallet's rules.
 func (x *execution) notAWallet(m Material) error {
 	if len(m.Blob) == 0 || len(m.PublicKey) == 0 {
 		return nil
@@ -228,7 +228,7 @@ func (n *NewWallet) add(x *execution, k *Key) {
 	})
 }
 
-// detail is what the event of a key's creation says of its wallet.
+// detail returns the text about the wallet in the event of its key's creation.
 func (n *NewWallet) detail() string {
 	if n == nil {
 		return ""
@@ -236,7 +236,7 @@ func (n *NewWallet) detail() string {
 	return fmt.Sprintf(" wallet=%s address=%s rules=%s", n.Account.Chain, n.Account.Address, n.Rules.hash())
 }
 
-// requested leaves out what a node generates again for each try.
+// requested returns a copy without the fields that a node generates again for each attempt.
 func (n *NewWallet) requested() *NewWallet {
 	if n == nil {
 		return nil
@@ -276,7 +276,7 @@ func (s *State) forgetWallet(name KeyName) {
 	s.wallets.Delete(name)
 }
 
-// inWallet is the id of something that belongs to a wallet. No name has a blank, so the ids of one wallet are neighbours.
+// inWallet returns the id of a record that belongs to a wallet. No name contains a space, so the ids of one wallet sort next to each other.
 func inWallet(name KeyName, id string) string { return string(name) + " " + id }
 
 func ofWallet[V any](table sorted[string, V], name KeyName) (all []V) {

@@ -17,7 +17,7 @@ func (e Event) InWalletHistory() bool {
 	return (e.Action == OpSignTransfer || e.Action == OpSignRescue) && strings.HasPrefix(e.Subject, WalletSubject(""))
 }
 
-// SignedAt is when that was: before the event's time, if a restore has counted the signature again.
+// SignedAt returns when the wallet made the signature. That is before the event's time if a restore has counted the signature again.
 func (e Event) SignedAt() Time {
 	if first, err := e.Fields().Time(firstAt); err == nil {
 		return first
@@ -29,14 +29,14 @@ func (e Event) SignedAt() Time {
 type Recounted struct {
 	Wallet     KeyName
 	Signatures int
-	// Unlisted is the number of their payments that count against no limit, because the restored rules lack the asset or the recipient.
+	// Unlisted is the number of recounted payments that count against no limit, because the restored rules lack the asset or the recipient.
 	Unlisted int
 }
 
-// CountAgain adds what wallets signed in a lost epoch to their limits, withdrawal ids, allowances and history, on a state that nobody
-// serves. No rule is checked, because the signatures exist. Each signature takes one index, from the given one on. Events that are not
-// signatures of a wallet in this state are ignored, and so are copies. Backup is the state as it was saved, before the restore advanced
-// its time.
+// CountAgain adds what wallets signed in a lost epoch to their limits, withdrawal ids, allowances and history, on
+// a state that no node serves yet. No rule is checked, because the signatures already exist. Each signature takes
+// one log index, starting at index. Duplicate events are ignored, and so are events that are not signatures of a
+// wallet in this state. backup is the state as it was saved, before the restore advanced its time.
 func (m *Machine) CountAgain(index uint64, now Time, backup *State, lost []Event) (all []Recounted, events []Event) {
 	byWallet, coins := map[KeyName]*recount{}, coinsByTransaction(lost)
 	for _, e := range distinctSignatures(lost) {
@@ -48,7 +48,7 @@ func (m *Machine) CountAgain(index uint64, now Time, backup *State, lost []Event
 			byWallet[k.Name] = newRecount(m.work, backup, k)
 		}
 		x := m.alone(index, Entry{Command: SignTransfer{}.Command(e.Action), Actor: e.Actor, Time: now}, e.Time)
-		m.work.slideTo(min(e.Time, m.work.now)) // the signature meets the window that it met the first time
+		m.work.slideTo(min(e.Time, m.work.now)) // count the signature in the window that it was first counted in
 		parts := append(slices.Clone(coins[e.transaction()]), e)
 		whole, _ := WithCoins(parts)
 		byWallet[k.Name].add(x, ReadSigned(whole[0]))
@@ -66,8 +66,8 @@ func (m *Machine) CountAgain(index uint64, now Time, backup *State, lost []Event
 	return all, events
 }
 
-// distinctSignatures returns the signatures as they were first recorded, the oldest first. A signature that an earlier restore has counted
-// is in two logs.
+// distinctSignatures returns the signatures as they were first recorded, oldest first and without duplicates. A
+// signature that an earlier restore has counted appears in two logs.
 func distinctSignatures(events []Event) (all []Event) {
 	seen := map[string]bool{}
 	for _, e := range events {
@@ -87,7 +87,7 @@ func distinctSignatures(events []Event) (all []Event) {
 // transaction identifies the transaction that an event of a wallet's history belongs to.
 func (e Event) transaction() string { return e.SubjectID + " " + ReadSigned(e).ID }
 
-// coinsByTransaction returns the events with the coins of large transactions, without copies.
+// coinsByTransaction groups the events that list the coins of large transactions by transaction, and drops duplicates.
 func coinsByTransaction(events []Event) map[string][]Event {
 	all := map[string][]Event{}
 	for _, e := range events {
@@ -106,11 +106,11 @@ func coinsByTransaction(events []Event) map[string][]Event {
 // recount counts the lost signatures of one wallet.
 type recount struct {
 	Recounted
-	spendOf map[string]*spend // by the id of one of its transactions; it may have changed or expired since
+	spendOf map[string]*spend // by the id of any of its transactions; the spend may have changed or expired since
 }
 
-// newRecount puts back the spends and withdrawal ids that have expired since the backup. A lost fee bump may have kept them alive, and
-// only they say which inputs it shares with the transactions before it. The others expire again.
+// newRecount puts back the spends and withdrawal ids that have expired since the backup. A lost fee bump may have extended their life, and
+// only these records say which inputs the fee bump shares with earlier transactions. Records that no fee bump extends expire again.
 func newRecount(s, backup *State, k *Key) *recount {
 	r := &recount{Recounted{Wallet: k.Name}, map[string]*spend{}}
 	if backup.KeyRecordByID(k.ID) == nil {
@@ -132,9 +132,9 @@ func newRecount(s, backup *State, k *Key) *recount {
 	return r
 }
 
-// join returns the spend that a lost transaction belongs to, and what it consumes in common with every transaction that it replaces.
-// A later replacement must consume one of those, so naming too much would pay a withdrawal twice. The list is empty if the log does not
-// show any.
+// join returns the spend that a lost transaction belongs to, and the inputs that it shares with every transaction
+// that it replaces. A later replacement must consume one of the shared inputs, so listing too many would let a
+// withdrawal be paid twice. shared is empty if the log shows no shared input.
 func (r *recount) join(s *State, c *SignTransfer, replaces string) (before *spend, shared []string) {
 	before, shared = s.Wallets().replaced(c, c.Transfer.Hash()), c.Consumes
 	earlier := r.spendOf[replaces]
@@ -246,10 +246,11 @@ func (r *recount) command(w *Wallet, t SignedTransaction) SignTransfer {
 	return c
 }
 
+// lostMark is the start of every lostPrefix.
 const lostMark = "lost/"
 
-// lostPrefix begins what a recounted transfer consumes if its event does not say. It covers the payments, so that an event which
-// understates them, in a log that nobody has signed, cannot get a transaction past the limits.
+// lostPrefix returns the prefix of the placeholder that a recounted transfer consumes if its event does not name its inputs. The prefix
+// hashes the payments, so that an event which understates them, in a log that nobody has signed, cannot get a transaction past the limits.
 func (t *Transfer) lostPrefix() string {
 	text := fmt.Appendln(nil, t.ChainID, t.From)
 	for _, p := range t.Payments {
@@ -258,8 +259,8 @@ func (t *Transfer) lostPrefix() string {
 	return fmt.Sprintf("%s%x/", lostMark, sha256.Sum256(text))
 }
 
-// Rejoin makes a transaction that a restore has counted consume what the restore recorded for it, so that replicas take it for a
-// repeat. hasID reports whether the transaction has the given id. The proposer decides this, because replicas never see the bytes.
+// Rejoin makes a transaction that a restore has counted consume what the restore recorded for it, so that replicas treat it as a repeat.
+// hasID reports whether the transaction has the given id. The proposer decides this, because replicas never see the transaction's bytes.
 func (ws Wallets) Rejoin(c *SignTransfer, hasID func(string) bool) {
 	prefix := c.Transfer.lostPrefix()
 	for _, id := range c.Transfer.withdrawals() { // an id can outlive its spend

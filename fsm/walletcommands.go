@@ -5,19 +5,19 @@ import (
 	"fmt"
 )
 
-// SetWalletRules replaces a wallet's rules. What it has spent goes on counting.
+// SetWalletRules replaces a wallet's rules. The wallet's past spending still counts against the new limits.
 type SetWalletRules struct {
 	Name   KeyName     `cbor:"1,keyasint,omitempty"`
 	Rules  WalletRules `cbor:"2,keyasint,omitzero"`
 	Reason string      `cbor:"3,keyasint,omitempty"`
 
-	Address string `cbor:"100,keyasint,omitempty" level:"3"` // the first one of the rules' descriptor, as the proposer has derived it
+	Address string `cbor:"100,keyasint,omitempty" level:"3"` // the descriptor's first address, as the proposer has derived it
 }
 
 func (c SetWalletRules) key() KeyName { return c.Name }
 
-// basis: approvers have compared the new rules with these. An approval must not undo a later tightening, nor cover addresses
-// that were put on a new list afterwards.
+// basis returns the revisions of the rules and allow lists that approvers have compared the new rules with. An
+// approval must not undo a later tightening, nor cover addresses that were added to a new list afterwards.
 func (c SetWalletRules) basis(s *State) any {
 	w := s.Wallets().Of(c.Name)
 	all := []uint64{w.Revision}
@@ -50,7 +50,7 @@ func (c SetWalletRules) apply(x *execution) error {
 			return err
 		}
 	}
-	x.asked = true // a tightening waits for nobody
+	x.asked = true // tighter rules need no approval
 	change := "tighter"
 	if why := c.Rules.Loosens(&was.Rules, was.Account.Chain); why != "" {
 		change = "approved"
@@ -84,7 +84,8 @@ func (c SetWalletRules) apply(x *execution) error {
 	return nil
 }
 
-// replay applies rules that are tighter than the restored ones, and leaves out those that only allow more. Rules that do both hold the key.
+// replay applies rules that are tighter than the restored rules, and skips rules that only allow more. If the
+// rules are tighter in some parts and looser in others, the restore puts the key on hold.
 func (c SetWalletRules) replay(r *restore) Taken {
 	w := r.state.Wallets().Of(c.Name)
 	switch {
@@ -101,8 +102,8 @@ func (c SetWalletRules) replay(r *restore) Taken {
 const WhyWalletHeld = "what the wallet signed before the restore or recovery may be missing from its limits and its history: " +
 	"compare them with the chain"
 
-// ReleaseWallet ends the hold of a wallet after a new epoch began. Its approvers accept that what it signed last may not be counted.
-// It also ends a stop after refusals.
+// ReleaseWallet ends the hold on a wallet after a new epoch began. By approving, the wallet's approvers accept
+// that its last signatures may not be counted. The command also ends a stop after refusals.
 type ReleaseWallet struct {
 	Name   KeyName `cbor:"1,keyasint,omitempty"`
 	Reason string  `cbor:"2,keyasint,omitempty"`
@@ -136,7 +137,7 @@ func (c ReleaseWallet) apply(x *execution) error {
 	next := *was
 	if next.Stopped, next.Refused = false, nil; ws.Held(was) {
 		next.Epoch, next.ReleasedAt = x.state.cluster.Epoch, x.state.now
-		next.Rescue = nil // what it has spent of its budgets may be lost
+		next.Rescue = nil // the record of what the rescue has spent of its budgets may be lost
 	}
 	x.state.wallets.Set(c.Name, &next)
 	x.result.KeyID = k.ID
@@ -144,7 +145,7 @@ func (c ReleaseWallet) apply(x *execution) error {
 	return nil
 }
 
-// RecordWalletBackup is a node's word that it has written a backup of the state at an index.
+// RecordWalletBackup is a node's report that it has written a backup of the state at an index.
 type RecordWalletBackup struct {
 	Index uint64 `cbor:"1,keyasint,omitempty"`
 }
@@ -161,7 +162,7 @@ func (c RecordWalletBackup) apply(x *execution) error {
 	return nil
 }
 
-// FirstIn lists the wallets that a backup of the state at an index has, and that are not known to be in any other.
+// FirstIn lists the wallets that a backup at the given index contains, and that are not known to be in any other backup.
 func (ws Wallets) FirstIn(backup uint64) (all []*Wallet) {
 	for w := range ws.All("") {
 		if !w.BackedUp && max(w.Created, w.Completed) <= backup {

@@ -9,7 +9,7 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
-// decision is the way of one transaction through a wallet's rules. Making it changes nothing.
+// decision holds the evaluation of one transaction against a wallet's rules. The evaluation does not change the state.
 type decision struct {
 	*SignTransfer
 	state  *State
@@ -18,17 +18,17 @@ type decision struct {
 	by     Actor // empty: anybody
 	key    *Key
 	wallet *Wallet
-	chain  chainView // empty if the rules have none for the transfer's
+	chain  chainView // empty if the rules do not list the transfer's chain
 
 	fee      *big.Int // with the estimate of data fees
 	terms    Terms
-	payments []Payment // that count
-	consumes []string  // as far as its spend keeps that: see byWithdrawal
+	payments []Payment // the payments that count against limits
+	consumes []string  // the part of Consumes that the spend keeps: see byWithdrawal
 	revives  string    // the id of a transaction outside the window that it replaces
-	before   *spend    // that it joins
-	known    *signing  // of the same transfer in that spend; nil if it is not a fee bump or a repeat
+	before   *spend    // the spend that the transaction joins
+	known    *signing  // the same transfer's signing in that spend; nil unless this is a fee bump or a repeat
 	signing  signing
-	rescue   *OpenRescue // as it is afterwards, if it allows the transaction
+	rescue   *OpenRescue // the open rescue after this transaction, if that rescue allows it
 	waived   bool        // below WayOutLevel: its payments are taken for a cancellation, and do not count
 	routine  bool        // see Assessment
 	crowded  bool        // its spend has no room for another transfer
@@ -42,7 +42,7 @@ type decision struct {
 	limits   []LimitUse
 }
 
-// chain is the rules of a chain, or empty ones, which only name its coin.
+// chain returns the wallet's rules for a chain. If the wallet has none, it returns empty rules that only name the chain's coin.
 func (w *Wallet) chain(id uint64) chainView {
 	return w.Account.Chain.view(cmp.Or(w.Rules.Chain(id), &ChainRules{ChainID: id}))
 }
@@ -70,7 +70,7 @@ func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action, by Actor) (
 	if op == OpSignRescue {
 		return d, cmp.Or(d.byRescue(), d.byWithdrawal())
 	}
-	err = firstRefusal(d.byStop, d.byRules, d.byWithdrawal, d.byRoom) // replay fixes this order; callers get that of Assessment.classify
+	err = firstRefusal(d.byStop, d.byRules, d.byWithdrawal, d.byRoom) // replay needs this order; Assessment.classify reorders
 	return d, err
 }
 
@@ -83,7 +83,7 @@ func firstRefusal(steps ...func() error) error {
 	return nil
 }
 
-// byState refuses while the wallet signs nothing at all.
+// byState refuses the transaction if the wallet's state forbids every signature.
 func (d *decision) byState() error {
 	if by := d.key.suspension(); by.Index != 0 { // Permit would advise a rotation
 		return refuse(CodeState, "wallet %s is suspended (%s), and signs nothing until it is resumed (conclave key resume)",
@@ -129,7 +129,8 @@ func (d *decision) prepare() {
 	d.before, d.payments, d.consumes = d.state.Wallets().replaced(d.SignTransfer, hash), d.chain.counted(t), d.Consumes
 	d.known = d.before.signing(hash)
 	if d.known == nil && d.chain.family.exclusion == byBytes && len(d.before.Signings) > 0 {
-		// The same bytes, described differently, such as without their withdrawal id. A request for them would be spent on other bytes.
+		// These are the same bytes, described differently, for example without their withdrawal id. They are treated as
+		// the known transfer, because an approval for them would be spent on other bytes.
 		d.known = &d.before.Signings[0]
 		hash, d.payments = d.known.Transfer, d.known.Payments
 	}
@@ -162,7 +163,8 @@ func (d *decision) prepare() {
 	}
 }
 
-// takenForCancellation is the rule of feature level 2, where a replacement that pays only the wallet counts nothing, whatever it adds.
+// takenForCancellation applies the rule of feature level 2: a replacement that pays only the wallet counts against
+// no limit, whatever inputs it adds.
 func (d *decision) takenForCancellation() bool {
 	if d.known != nil {
 		return len(d.known.Payments) == 0
@@ -177,14 +179,16 @@ func (d *decision) forbid(format string, args ...any) error {
 	return refuse(CodeDenied, "%s%s", forbiddenBy(d.Name), fmt.Sprintf(format, args...))
 }
 
-// needsApprovers notes the first reason for which they must agree, unless they have done so for this transfer in this spend.
+// needsApprovers records the first reason for which the wallet's approvers must agree, unless they have already
+// approved this transfer in this spend.
 func (d *decision) needsApprovers(why string) {
 	if !d.signing.approved() {
 		d.approval = cmp.Or(d.approval, why)
 	}
 }
 
-// byRescue decides for a wallet that has ended. No limit applies, and it pays only its rescue address and itself.
+// byRescue decides for a wallet that is compromised or deactivated. No limit applies, but the wallet may pay only
+// its rescue address and itself.
 func (d *decision) byRescue() error {
 	state, to := d.key.PrimaryVersion().State, d.wallet.Rules.Rescue
 	if to == "" {
@@ -207,7 +211,7 @@ func (d *decision) byRescue() error {
 	return d.bySignings()
 }
 
-// byKind refuses what no rule lists.
+// byKind refuses a chain, message, call or contract that the rules do not list.
 func (d *decision) byKind() error {
 	t, where := &d.Transfer, d.chainName()
 	if t.Kind == KindMessage {
@@ -253,7 +257,7 @@ func (d *decision) byKind() error {
 
 func (d *decision) after() *spend { return d.before.with(d.signing, d.consumes) }
 
-// byRoom bounds what the state keeps. It never stands in the way of a fee bump.
+// byRoom bounds how many spends, withdrawal ids and allowances the state keeps. It never refuses a fee bump.
 func (d *decision) byRoom() error {
 	own, all := d.state.windows.count(d.Name, spendCount), max(d.state.spends.Len(), d.state.withdrawals.Len())
 	if d.level >= WayOutLevel { // ids can outlast their spends, and one wallet must not fill the table of all
@@ -283,7 +287,7 @@ func (d *decision) bySignings() error {
 		refuse(CodeLimit, "%d different transfers have been signed for this nonce or input, which is the limit", len(d.before.Signings)))
 }
 
-// classRules are the approvals that the key's class demands for each use, unless this transfer has had them.
+// classRules returns the approvals that the key's class demands for each use, or nil if this transfer is already approved.
 func (d *decision) classRules() []Approval {
 	if d.signing.Approval != nil || d.rescue != nil {
 		return nil
@@ -295,11 +299,11 @@ func (d *decision) classRules() []Approval {
 type Assessment struct {
 	Result   Result     // CodeOK, or the refusal
 	Approval string     // why approvers must agree first; empty: they need not
-	Limits   []LimitUse // that it counts against, as they would be afterwards
-	// Routine: the refusal is no sign of misuse. Any customer can reach a limit for one destination, and a correct client can find
-	// that its withdrawal or its bytes were signed already.
+	Limits   []LimitUse // the limits that it counts against, as they would be afterwards
+	// Routine reports that the refusal is no sign of misuse. Any customer can reach a limit for one destination, and a
+	// correct client can find that its withdrawal or its bytes were signed already.
 	Routine bool
-	// Refusal classifies a Result that is not CodeOK. Duplicate is the withdrawal id that caused it, if one did. Only Vet sets them.
+	// Refusal classifies a Result that is not CodeOK. Duplicate is the withdrawal id that caused the refusal, if any. Only Vet sets them.
 	Refusal   RefusalClass
 	Duplicate string
 	// Supersedes has the ids of the requests that the proposer must withdraw first. Only Vet sets it.

@@ -7,10 +7,10 @@ const (
 	minDestination = 14
 )
 
-// isDestination accepts what could be an address that is paid, and cannot be taken for a group.
+// isDestination reports whether s could be the address of a recipient, and cannot be mistaken for a group such as ToAny.
 func isDestination(s string) bool { return len(s) >= minDestination && isWord(s, maxDestination) }
 
-// destinations returns the check of a destination at the cluster's feature level.
+// destinations returns the function that validates a destination at the cluster's feature level.
 func (s *State) destinations() func(string) bool {
 	if s.FeatureLevel() < shortDestinationLevel {
 		return isAddress
@@ -20,7 +20,8 @@ func (s *State) destinations() func(string) bool {
 
 func isShortDestination(s string) bool { return !isAddress(s) && isDestination(s) }
 
-// needOfDestinations lets a node say why it does not propose a short destination. Replicas of level 2 refuse it as malformed.
+// needOfDestinations returns the feature level that a command needs if it has a short destination, so that a node
+// can say why it does not propose the command. Replicas at level 2 refuse a short destination as malformed.
 func needOfDestinations(c Command) need {
 	var short bool
 	switch c := c.(type) {

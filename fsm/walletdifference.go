@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Difference lists what an open request would change in a wallet's rules; nil for any other request. Like Words, it is for people and no
-// part of the state, so it is the same at every feature level.
+// Difference lists what an open request would change in a wallet's rules. It returns nil for any other request.
+// Like Words, its text is only for people and is not part of the state, so it is the same at every feature level.
 func (ws Wallets) Difference(r *ChangeRequest) []string {
 	command, _ := DecodeCommand(r.Command) // the state machine has encoded it
 	set, sets := command.(SetWalletRules)
@@ -23,8 +23,8 @@ func (ws Wallets) Difference(r *ChangeRequest) []string {
 	}
 }
 
-// WhyOutdated says what has happened to a wallet so that an open request for the command can no longer be executed; empty: nothing has.
-// Only an attempt or its expiry closes the request, and until then people should not spend approvals on it.
+// WhyOutdated returns why an open request for a wallet's command can no longer be executed, or "" if no such reason is known. The request
+// stays open until someone tries to execute it or it expires, and people should not spend approvals on it in the meantime.
 func (ws Wallets) WhyOutdated(r *ChangeRequest, c Command) string {
 	const otherRules = "the wallet's rules have changed since it was opened"
 	w := ws.Of(KeyOf(c))
@@ -86,8 +86,8 @@ func (r *WalletRules) Difference(was *WalletRules, f Family) (lines []string) {
 	return lines
 }
 
-// Changes has each value that differs from earlier rules. It reads the structs themselves, so no field can be left out. The order of a
-// list has no meaning, and is ignored.
+// Changes returns each value that differs from the earlier rules. It uses reflection, so no field can be left out.
+// The order of a list has no meaning, and is ignored.
 func (r *WalletRules) Changes(was *WalletRules, chainName func(id uint64) string) []RuleChange {
 	d := difference{chainName: chainName}
 	d.compare(nil, reflect.ValueOf(*was), reflect.ValueOf(*r))
@@ -122,7 +122,7 @@ func (d *difference) compare(path RulePath, was, now reflect.Value) {
 	}
 }
 
-// compareLists pairs each entry with at most one earlier entry. Those without a partner are added or removed as a whole.
+// compareLists pairs each entry with at most one earlier entry. An entry without a partner is reported as added or removed as a whole.
 func (d *difference) compareLists(path RulePath, was, now reflect.Value) {
 	var earlier []reflect.Value
 	for _, entry := range was.Seq2() {
@@ -144,7 +144,8 @@ func (d *difference) compareLists(path RulePath, was, now reflect.Value) {
 	}
 }
 
-// fallbacks names the destinations that lose their own limit and can still be paid, because their removal looks like a tightening.
+// fallbacks reports the destinations that lose their own limit but can still be paid under ToAny. Without this
+// note, their removal would look like a tightening.
 func (d *difference) fallbacks(was, now *ChainRules) {
 	for _, before := range was.Limits {
 		others := now.limit(before.Asset, ToAny)

@@ -19,8 +19,8 @@ const (
 	Solana   Family = "solana"
 )
 
-// families is everything that Apply knows of a chain. No other file of this package names one. A released row never changes, because
-// its values are in the results and refusals of stored entries. See "Adding a chain" in vault/wallet/DESIGN.md.
+// families holds everything that Apply knows about chains. No other file of this package names a chain. A released row never changes,
+// because its values are in the results and refusals of stored entries. See "Adding a chain" in vault/wallet/DESIGN.md.
 var families = []family{
 	{
 		name: Ethereum, title: "Ethereum", level: walletLevel,
@@ -50,11 +50,11 @@ type family struct {
 	name       Family
 	title      string   // the name in a sentence
 	level      uint32   // the feature level from which such a wallet can be created
-	curve      string   // of its algorithms, for a refusal
-	algorithms []string // that its key can have
-	coin       Asset    // the chain's own; rules can give it another symbol
+	curve      string   // the curve of its algorithms, as error messages name it
+	algorithms []string // the algorithms that a wallet's key can have
+	coin       Asset    // the chain's own coin; rules can give it another symbol
 	exclusion  exclusion
-	fields     []ruleField // that its ChainRules can have beside fees and limits
+	fields     []ruleField // the fields that its ChainRules can have beside fees and limits
 	messages   bool        // it signs plain messages
 	delegates  bool        // it lends what staked coins yield: see Delegation
 }
@@ -63,7 +63,7 @@ type family struct {
 type exclusion uint8
 
 const (
-	byBytes  exclusion = iota // nothing does: only a repeat of the same bytes is not executed again
+	byBytes  exclusion = iota // no exclusion: the chain only refuses to execute the same bytes twice
 	byNonce                   // they have the same nonce
 	byInputs                  // they share an input, so paying an input back to the wallet cancels a transaction
 )
@@ -81,7 +81,7 @@ const (
 	fieldDataPerByte ruleField = "data_per_byte"
 )
 
-// Families lists those for which a wallet can be created at a feature level.
+// Families lists the families for which a wallet can be created at a feature level.
 func Families(level uint32) (all []Family) {
 	for _, f := range families {
 		if f.level <= max(level, walletLevel) {
@@ -97,7 +97,7 @@ func (f Family) Level() uint32 { return f.row().level }
 // Replaces reports whether a transaction can replace another one, by a nonce or an input. Otherwise the chain can execute both.
 func (f Family) Replaces() bool { return f.row().exclusion != byBytes }
 
-// row returns an empty row, which allows nothing, for an unknown family.
+// row returns the family's entry in families. For an unknown family it returns an empty entry, which allows nothing.
 func (f Family) row() *family {
 	for i := range families {
 		if families[i].name == f {
@@ -120,7 +120,7 @@ func (f Family) on(id uint64) *family {
 	return Ethereum.row()
 }
 
-// inTerms is the family as Terms state it. Those of feature level 2 state none: see on.
+// inTerms returns the family as Terms record it. That is empty for the families of feature level 2: see Family.on.
 func (f *family) inTerms() Family {
 	if f.level > walletLevel {
 		return f.name
@@ -138,7 +138,7 @@ func (f Family) chainName(id uint64) string {
 
 func (f *family) has(field ruleField) bool { return slices.Contains(f.fields, field) }
 
-// checkFields refuses rules with a field that the family does not have, or without one that it needs.
+// checkFields refuses rules that set a field which the family does not have, or lack a field which it requires.
 func (f *family) checkFields(c *ChainRules) error {
 	for field, given := range map[ruleField]bool{
 		fieldChainID: c.ChainID != 0, fieldTokens: len(c.Tokens) > 0, fieldCalls: len(c.Calls) > 0, fieldTypedData: len(c.TypedData) > 0,

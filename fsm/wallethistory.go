@@ -12,9 +12,9 @@ import (
 const KindConsolidation TransferKind = "consolidation"
 
 const (
-	// coinsEvent is the To of an event with the coins of a transaction that has too many for its own event, which follows.
+	// coinsEvent is the To of an event that lists coins which do not fit into their transaction's own event. That event follows it.
 	coinsEvent = "coins"
-	// MaxCoinsEvents of one transaction hold the most inputs and change that it can have.
+	// MaxCoinsEvents is enough events to list the most inputs and change that one transaction can have.
 	MaxCoinsEvents = 8
 )
 
@@ -27,7 +27,7 @@ type Coins struct {
 
 // Coin is an amount of the chain's own coin at one of the wallet's addresses.
 type Coin struct {
-	Name   string   `cbor:"1,keyasint,omitempty"` // of an input: as in Consumes; of change: its address
+	Name   string   `cbor:"1,keyasint,omitempty"` // for an input, its entry in Consumes; for change, its address
 	Amount Units    `cbor:"2,keyasint,omitempty"`
 	Path   []uint32 `cbor:"3,keyasint,omitempty"` // in an HD wallet: the branch and the index
 }
@@ -39,7 +39,7 @@ func (c Coins) malformed() bool {
 	return max(len(c.Inputs), len(c.Change)) > maxInputs || slices.ContainsFunc(c.Inputs, bad) || slices.ContainsFunc(c.Change, bad)
 }
 
-// byChange keeps change where the wallet's own software looks for it.
+// byChange refuses change to an address beyond ChangeAddresses, because the wallet's own software would not find it there.
 func (d *decision) byChange() error {
 	for _, c := range d.Coins.Change {
 		if n := d.wallet.Rules.ChangeAddresses; n > 0 && len(c.Path) > 0 && c.Path[1] >= n {
@@ -56,7 +56,8 @@ func (c Coin) path() string {
 	return formatUint(uint64(c.Path[0])) + "/" + formatUint(uint64(c.Path[1]))
 }
 
-// WalletSubject is the subject of the events of what a wallet has signed. They are not the key's, or its history would drown in them.
+// WalletSubject returns the subject of the events that record a wallet's signatures. It differs from the key's
+// subject, so that these many events do not bury the key's own history.
 func WalletSubject(name KeyName) string { return "wallet/" + string(name) }
 
 // record writes the transaction to the lifecycle log.
@@ -78,7 +79,7 @@ func (d *decision) record(x *execution) {
 	x.emit(e)
 }
 
-// coinFields each begin with a blank.
+// coinFields returns an event field for each input and each change output. Each field begins with a space.
 func (d *decision) coinFields() (all []string) {
 	add := func(name string, coins []Coin) {
 		for _, c := range coins {
@@ -90,7 +91,7 @@ func (d *decision) coinFields() (all []string) {
 	return all
 }
 
-// kind is the transfer's, in the history.
+// kind returns the transfer's kind as the history records it.
 func (d *decision) kind() TransferKind {
 	other := func(g signing) bool { return g.Transfer != d.signing.Transfer }
 	if d.Transfer.Kind == KindCancellation && len(d.Coins.Inputs) > 0 && !slices.ContainsFunc(d.before.Signings, other) {
@@ -99,8 +100,8 @@ func (d *decision) kind() TransferKind {
 	return d.Transfer.Kind
 }
 
-// detail is the transaction in the lifecycle log, without its coins. Amounts are in the units of the rules at that time. ReadSigned is
-// its inverse.
+// detail describes the transaction for the lifecycle log, without its coins. Amounts are in the units of the rules
+// at that time. ReadSigned parses this text.
 func (d *decision) detail() string {
 	t := &d.Transfer
 	fields := []string{"kind=" + string(d.kind()), "id=" + d.ID}
@@ -187,7 +188,7 @@ type SignedPayment struct {
 // SignedCoin is a Coin in a wallet's history.
 type SignedCoin struct{ Amount, Path, Name string }
 
-// ReadSigned takes apart an event whose subject is a WalletSubject.
+// ReadSigned parses an event whose subject is a WalletSubject.
 func ReadSigned(e Event) SignedTransaction {
 	t, fields := SignedTransaction{}, map[string]string{}
 	for _, field := range e.walletFields() {
@@ -219,8 +220,8 @@ func ReadSigned(e Event) SignedTransaction {
 	return t
 }
 
-// WithCoins returns one event for each transaction among a wallet's events, with the coins that went before it. Rest has the coins at
-// the end whose transaction is not among the events.
+// WithCoins returns one event for each transaction among a wallet's events, with the preceding coin events merged
+// into its detail. rest has the trailing coin events whose transaction is not among the events.
 func WithCoins(events []Event) (all, rest []Event) {
 	for _, e := range events {
 		if e.To == coinsEvent {

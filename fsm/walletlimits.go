@@ -7,17 +7,17 @@ import (
 	"slices"
 )
 
-// part is a running total within a limit's own: of what needed no approvers, of one client, or of one destination. The state derives it
-// only for a limit with the matching field.
+// part is a running total within a limit's total: of the payments that needed no approvers, of one client, or of
+// one destination. The state derives a part only if the limit sets the matching field.
 type part struct {
-	suffix  string // of the total's id
+	suffix  string // appended to the id of the limit's total
 	cap     Decimal
-	words   string // that follow an amount
+	words   string // the text that follows an amount in a message
 	soft    bool   // above the cap, approvers must agree; otherwise the transfer is refused
 	routine bool   // see Assessment
 }
 
-// parts lists the totals to which a signing's payment adds beside the limit's own.
+// parts lists the partial totals that a signing's payment adds to, beside the limit's own total.
 func (l *Limit) parts(g *signing, p Payment) (all []part) {
 	if l.WithoutApproval != "" && !g.approved() {
 		all = append(all, part{suffix: " unapproved", cap: l.WithoutApproval, words: "without approvers", soft: true})
@@ -45,11 +45,11 @@ func (g *signing) approved() bool { return g.Approval != nil && g.Approval.Walle
 // tally compares a transaction with the limits that it touches.
 type tally struct {
 	*decision
-	own, was, next                  map[string]*big.Int // what the transaction adds to each total, and its spend without it and with it
+	own, was, next                  map[string]*big.Int // charges of the transaction, and of its spend before and after it
 	forbidden, exhausted, routinely error
 }
 
-// byLimits checks the payments and the fee. It finds what the rules never allow before what is used up for now.
+// byLimits checks the payments and the fee. It reports what the rules never allow in preference to a limit that is only used up for now.
 func (d *decision) byLimits() error {
 	if d.Transfer.Kind == KindMessage {
 		return nil
@@ -130,8 +130,8 @@ func (t *tally) overBudget(id string, a Asset, limit Decimal, what string) error
 	return err
 }
 
-// bumpsUnapproved reports whether these rules have already allowed the transfer without the wallet's approvers. A fee bump then needs
-// none either, whatever was spent since.
+// bumpsUnapproved reports whether these rules have already allowed the transfer without the wallet's approvers. A
+// fee bump then needs no approval either, whatever was spent since.
 func (d *decision) bumpsUnapproved() bool {
 	counted := d.known != nil && len(d.known.Payments) == len(d.payments) // not if it was taken for a cancellation
 	return counted && d.known.Rules == d.wallet.Revision && !d.known.approved()
@@ -144,7 +144,7 @@ func (d *decision) touchedLimits() (all []*Limit, _ error) {
 		l := d.chain.limitOf(p)
 		_, open := d.allowance(d.state, p)
 		switch {
-		case p.revokes() && (listed || open): // of another contract, the same bytes may approve the NFT with the number 0
+		case p.revokes() && (listed || open): // on any other contract, the same bytes may approve NFT number 0
 		case !listed:
 			return nil, d.forbid("tokens does not list %s on %s", p.Token, d.chainName())
 		case l == nil && p.Own:
@@ -168,7 +168,8 @@ func (d *decision) mayBeOwn(a Asset) bool {
 	return d.level >= WayOutLevel && d.wallet.Account.HD() && d.chain.family.exclusion != byInputs && d.chain.limit(a.Symbol, ToOwn) != nil
 }
 
-// counted leaves out the allowances for the chain's batch contracts. Such a contract draws on one only in a batch, whose payments count.
+// counted returns the payments that count against limits. It leaves out allowances for the chain's batch
+// contracts, because such a contract uses an allowance only in a batch, and the batch's payments count.
 func (c chainView) counted(t *Transfer) []Payment {
 	if len(c.Batches) == 0 || t.Kind != KindTransfer || t.BySafe {
 		return t.Payments
@@ -202,7 +203,7 @@ type LimitUse struct {
 	PerPeriod, Remaining, WithoutApproval Decimal
 }
 
-// use describes the limit whose running total has an id; that on fees if l is nil.
+// use describes the limit l, whose running total has the given id. If l is nil, it describes the limit on fees.
 func (c chainView) use(l *Limit, id string, total func(id string) *big.Int) LimitUse {
 	if l == nil {
 		l = &Limit{Asset: c.coin().Symbol, PerPeriod: c.Fees.PerPeriod}
@@ -221,7 +222,7 @@ func (c chainView) use(l *Limit, id string, total func(id string) *big.Int) Limi
 	}
 }
 
-// Uses lists a wallet's limits in the order of its rules, with those on fees, at the state's time.
+// Uses lists a wallet's limits, including the limits on fees, in the order of its rules and at the state's time.
 func (ws Wallets) Uses(w *Wallet) (all []LimitUse) {
 	for i := range w.Rules.Chains {
 		c := w.Account.Chain.view(&w.Rules.Chains[i])

@@ -1,18 +1,18 @@
 package fsm
 
-// descriptorFixed follows the change in the event of the rules that give a wallet its descriptor. The first address follows.
+// descriptorFixed is appended to the detail of the event in which a wallet gets its descriptor. The wallet's first address follows it.
 const descriptorFixed = " descriptor=fixed address="
 
-// AwaitsDescriptor reports whether the wallet is one signer of several that does not know the others yet. It then has no address.
+// AwaitsDescriptor reports whether the wallet is a multisig signer that does not know the other signers yet. It then has no address.
 func (w *Wallet) AwaitsDescriptor() bool { return w.Account.Multisig && w.Rules.Descriptor == "" }
 
-// WhyIncomplete says what to do while AwaitsDescriptor.
+// WhyIncomplete returns the advice for a wallet that AwaitsDescriptor.
 func (w *Wallet) WhyIncomplete() string {
 	return "wallet " + string(w.Key) + " has no addresses and signs nothing until its rules have the descriptor with all signers' keys: " +
 		"print its own key with conclave wallet address --xpub, and add the descriptor with conclave wallet set-rules"
 }
 
-// addressed reports whether a new wallet has a first address exactly if it can have one.
+// addressed reports whether a new wallet has a valid first address, or has no address if it still awaits its descriptor.
 func (n *NewWallet) addressed() bool {
 	if n.Account.Multisig && n.Rules.Descriptor == "" {
 		return n.Account.Address == ""
@@ -32,8 +32,8 @@ func (c SetWalletRules) checkDescriptor(was *Wallet) error {
 	return nil
 }
 
-// fixDescriptor completes a wallet whose rules have just got their descriptor, and returns what the event says of that. Earlier backups
-// have its key, but the key alone can neither find nor spend its funds.
+// fixDescriptor completes a wallet whose rules have just got their descriptor, and returns the text for the event. The wallet
+// no longer counts as backed up: earlier backups have its key, but the key alone can neither find nor spend its funds.
 func (c SetWalletRules) fixDescriptor(x *execution, was, next *Wallet) (detail string) {
 	if c.Rules.Descriptor == was.Rules.Descriptor {
 		return ""

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Loosens says why rules are not provably at least as tight as earlier ones; empty if they are. Rules are that tight if the earlier
-// ones allow every sequence of transactions that they allow, and ask no more of approvers or of a second service for it.
+// Loosens returns why the rules r are not provably at least as tight as was, or "" if they are. They are at least as tight if was allows
+// every sequence of transactions that r allows, and asks no more of approvers or of a second service for that sequence.
 func (r *WalletRules) Loosens(was *WalletRules, f Family) string {
 	moreApprovers := was.Approvers.Count != 0 && r.Approvers.group() == was.Approvers.group() && r.Approvers.Count >= was.Approvers.Count
 	switch {
@@ -49,7 +49,7 @@ func (r *WalletRules) Loosens(was *WalletRules, f Family) string {
 	return ""
 }
 
-// countWithin is Decimal.within for counts, of which zero sets no limit.
+// countWithin is Decimal.within for counts, where zero means no limit.
 func countWithin(n, other uint32) bool { return other == 0 || n != 0 && n <= other }
 
 func (r *WalletRules) allowsMessage(text string) bool {
@@ -127,7 +127,7 @@ func (l *Limit) within(was *Limit, decimals uint32) bool {
 		(len(was.AllowLists) == 0 || len(l.AllowLists) > 0 && subset(l.AllowLists, was.AllowLists))
 }
 
-// heir is a destination of an earlier limit that these rules still allow; empty if there is none.
+// heir returns a destination of the earlier limit before that these rules still allow, or "" if there is none.
 func (c *ChainRules) heir(before *Limit, was *ChainRules) string {
 	for _, l := range slices.Concat(c.Limits, []Limit{*before}) {
 		for _, to := range l.To {

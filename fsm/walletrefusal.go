@@ -16,7 +16,8 @@ const (
 	RefusedNever         RefusalClass = "never"          // the request or the rules must change
 )
 
-// classify puts a final refusal before a temporary one. A duplicate that was told to wait would be signed once its id is forgotten.
+// classify reports a final refusal in preference to a temporary refusal. If a duplicate withdrawal were told to
+// wait, it would be signed once its id is forgotten.
 func (a *Assessment) classify() {
 	if a.decision.before == nil || a.Result.Code == CodeInvalid {
 		a.Refusal = RefusedNever
@@ -66,8 +67,8 @@ func (s *State) signingsOf(u *withdrawal) []signing {
 	return p.Signings
 }
 
-// redelivers reports whether the transfer has the payments for which the id was signed, alone or in any batch. An id can outlast the
-// record of its payments, and they are then presumed to be the same.
+// redelivers reports whether the transfer has the same payments that the withdrawal id was signed for, alone or in
+// any batch. An id can outlast the record of its payments, and the payments are then presumed to be the same.
 func (d *decision) redelivers(u *withdrawal) bool {
 	asked, recorded := paymentsFor(u.ID, d.chain.counted(&d.Transfer)), false
 	for _, g := range d.state.signingsOf(u) {
@@ -79,7 +80,8 @@ func (d *decision) redelivers(u *withdrawal) bool {
 	return !recorded
 }
 
-// paymentsFor returns the payment with the given withdrawal id, or else all of them, without what the caller has said about them.
+// paymentsFor returns the payment with the given withdrawal id, or all payments if none has that id. It clears
+// Withdrawal and Own, which depend on what the caller has said.
 func paymentsFor(id string, payments []Payment) (all []Payment) {
 	if i := slices.IndexFunc(payments, func(p Payment) bool { return p.Withdrawal == id }); i >= 0 {
 		payments = payments[i : i+1]
@@ -101,8 +103,8 @@ func (ws Wallets) SignedAs(name KeyName, withdrawal string) (transaction string,
 	return u.Last, true
 }
 
-// CompetesWith returns the id of a transaction for another transfer that has the same nonce or shares an input; empty if the window has
-// none. A cancellation competes on purpose, so it is not reported.
+// CompetesWith returns the id of a transaction for another transfer that has the same nonce or shares an input, or
+// "" if the window has no such transaction. A cancellation competes on purpose, so it is not reported.
 func (a Assessment) CompetesWith() string {
 	d := &a.decision
 	if d.before == nil || d.Transfer.Kind == KindCancellation || d.Nonce == nil && d.chain.family.exclusion != byInputs {

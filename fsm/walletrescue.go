@@ -60,7 +60,7 @@ func (w *Wallet) RescueAt(now Time) *OpenRescue {
 	return w.Rescue
 }
 
-// Range is the number of address indexes that a node must be able to derive. It changes only with Revision, or shrinks.
+// Range returns the number of address indexes that a node must be able to derive. It grows only when Revision changes.
 func (w *Wallet) Range() uint32 {
 	if w.Rescue == nil {
 		return w.Rules.Addresses
@@ -73,7 +73,7 @@ func (w *Wallet) RescueSpent(i int) Decimal {
 	return decimalOf(w.Rescue.Spent[i].Int(), w.chain(w.Rescue.Plan.Budgets[i].ChainID).coin().Decimals)
 }
 
-// SetRescue opens a rescue of a wallet that is compromised or deactivated, in place of any other one. Without a plan it closes it.
+// SetRescue opens a rescue of a compromised or deactivated wallet, and replaces any open rescue. If Plan is nil, it closes the rescue.
 type SetRescue struct {
 	Name   KeyName     `cbor:"1,keyasint,omitempty"`
 	Plan   *RescuePlan `cbor:"2,keyasint,omitempty"`
@@ -83,7 +83,7 @@ type SetRescue struct {
 func (c SetRescue) key() KeyName { return c.Name }
 func (c SetRescue) urgent() bool { return c.Plan == nil }
 
-// basis: an approval must not undo a later closing.
+// basis returns the wallet's revision, so that an approval cannot reopen a rescue that was closed after the request.
 func (c SetRescue) basis(s *State) any { return s.Wallets().Of(c.Name).Revision }
 
 // replay has nothing to do, because a new epoch holds the wallet, and its release closes the rescue.
@@ -96,7 +96,7 @@ func (c SetRescue) apply(x *execution) error {
 		return err
 	}
 	next, told := *was, Event{Subject: keySubject(key.Name), SubjectID: string(key.ID), To: "closed", Reason: c.Reason}
-	next.Rescue, next.Revision = nil, x.index // so that no signature leaves under the earlier rescue
+	next.Rescue, next.Revision = nil, x.index // so that no signature is returned under the earlier rescue
 	if x.asked = true; c.Plan == nil && was.RescueAt(s.now) == nil {
 		return refuse(CodeConflict, "wallet %s has no open rescue", c.Name)
 	}
@@ -180,14 +180,15 @@ func (p *RescuePlan) budget(chain uint64) int {
 	return slices.IndexFunc(p.Budgets, func(b RescueBudget) bool { return b.ChainID == chain })
 }
 
-// names reports whether the transfer is one of the calls of a rescue, which may be nil.
+// names reports whether the transfer is one of the calls in the rescue's plan. r may be nil.
 func (r *OpenRescue) names(t *Transfer) bool {
 	return r != nil && t.Kind == KindCall && len(t.Payments) == 0 && slices.ContainsFunc(r.Plan.Calls, func(c RescueCall) bool {
 		return c.ChainID == t.ChainID && c.Contract == t.Contract && bytes.Equal(c.Data, t.Data)
 	})
 }
 
-// byOpenRescue lets the open rescue allow a transaction that byRescue has accepted. Otherwise it says why that needs its own approval.
+// byOpenRescue charges a transaction that byRescue has accepted to the open rescue, and returns "". If the open
+// rescue does not cover the transaction, it returns why the transaction needs its own approval.
 func (d *decision) byOpenRescue() (why string) {
 	r, t := d.wallet.RescueAt(d.state.now), &d.Transfer
 	i, cost := r.Plan.budget(t.ChainID), new(big.Int).Set(d.fee)

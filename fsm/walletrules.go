@@ -18,7 +18,7 @@ const (
 	// DefaultCalldata bounds the data of a contract call if a chain's rules do not. MaxCalldata still fits into a request for approval.
 	DefaultCalldata = 4 << 10
 	MaxCalldata     = 16 << 10
-	// MaxAddresses of an HD wallet are all the unhardened indexes of BIP-32.
+	// MaxAddresses is the number of unhardened indexes in BIP-32, and so the widest range of an HD wallet.
 	MaxAddresses = 1 << 31
 
 	maxRules       = 30 << 10 // bytes when encoded, some 600 addresses: they must fit into a request for approval
@@ -37,7 +37,7 @@ const (
 type WalletRules struct {
 	Period    time.Duration `cbor:"1,keyasint,omitempty"`
 	Approvers Approvers     `cbor:"2,keyasint,omitzero"`
-	Rescue    string        `cbor:"3,keyasint,omitempty"` // what a compromised or deactivated wallet can still pay
+	Rescue    string        `cbor:"3,keyasint,omitempty"` // the address that a compromised or deactivated wallet can still pay
 	Addresses uint32        `cbor:"4,keyasint,omitempty"` // an HD wallet uses the indexes below it; 0 for a single key
 	Chains    []ChainRules  `cbor:"5,keyasint,omitempty"`
 	Messages  []string      `cbor:"6,keyasint,omitempty"` // the beginnings of plain messages that may be signed
@@ -101,9 +101,9 @@ type Limit struct {
 	ConfirmedBy    []byte   `cbor:"6,keyasint,omitempty"` // DER SubjectPublicKeyInfo of a second service, see Confirmation
 
 	ApprovalAbove   Decimal  `cbor:"7,keyasint,omitempty" level:"3"`  // of one transaction
-	WithoutApproval Decimal  `cbor:"8,keyasint,omitempty" level:"3"`  // is ApprovalAfter for the total that leaves out what was approved
-	PerClient       Decimal  `cbor:"9,keyasint,omitempty" level:"3"`  // is PerPeriod for each identity
-	PerDestination  Decimal  `cbor:"10,keyasint,omitempty" level:"3"` // is PerPeriod for each address
+	WithoutApproval Decimal  `cbor:"8,keyasint,omitempty" level:"3"`  // like ApprovalAfter, but without approved payments
+	PerClient       Decimal  `cbor:"9,keyasint,omitempty" level:"3"`  // like PerPeriod, for each identity
+	PerDestination  Decimal  `cbor:"10,keyasint,omitempty" level:"3"` // like PerPeriod, for each address
 	AllowLists      []string `cbor:"11,keyasint,omitempty" level:"3"` // narrow ToAny to the addresses in these lists
 }
 
@@ -114,7 +114,8 @@ type CallRule struct {
 	Approval bool   `cbor:"3,keyasint,omitempty"`
 }
 
-// decodedMethods are always decoded, and decided by limits or as a Safe transaction. A rule for calls must not seem to allow them.
+// decodedMethods are always decoded, and then checked against the limits or as a Safe transaction. A CallRule may
+// not list them, because it would seem to allow them.
 var decodedMethods = map[string]string{
 	"0xa9059cbb": "transfer", "0x095ea7b3": "approve", "0x39509351": "increaseAllowance", "0x23b872dd": "transferFrom",
 	"0xd73dd623": "increaseApproval", "0x6a761202": "execTransaction",
@@ -152,7 +153,8 @@ func (c chainView) assetNamed(symbol string) (Asset, bool) {
 	return Asset{}, false
 }
 
-// limit finds the one for an asset's symbol and a destination: an address, ToAny or ToOwn. It is nil if none allows such payments.
+// limit returns the limit for an asset's symbol and a destination, which is an address, ToAny or ToOwn. It returns
+// nil if no limit allows such payments.
 func (c *ChainRules) limit(symbol, to string) (found *Limit) {
 	for i := range c.Limits {
 		switch l := &c.Limits[i]; {
@@ -299,7 +301,7 @@ func checkCalls(field string, rules []CallRule) error {
 	return nil
 }
 
-// check adds the limit's destinations to grouped, which has those of the limits before it.
+// check validates the limit, and adds its destinations to grouped, which holds the destinations of the limits before it.
 func (l Limit) check(c chainView, grouped map[[2]string]bool, payable func(string) bool) error {
 	a, known := c.assetNamed(l.Asset)
 	switch {

@@ -4,13 +4,13 @@ import (
 	"slices"
 )
 
-// SignTransfer counts a transaction or a message that a node has signed against a wallet's limits. The node releases the signature only
-// when this is committed. It needs no request id, because a repeat replaces the first one and counts once.
+// SignTransfer counts a transaction or a message that a node has signed against a wallet's limits. The node returns the signature only
+// after this command is committed. The command needs no request id, because a repeat replaces the first signing and counts once.
 type SignTransfer struct {
 	Name     KeyName  `cbor:"1,keyasint,omitempty"`
 	Transfer Transfer `cbor:"2,keyasint,omitzero"`
-	// Consumes names what the chain lets only one transaction use: a chain, a sender and a nonce; each input; or, for a message
-	// and for a family without either, a digest of what is signed.
+	// Consumes names what the chain lets only one transaction use. That is either a chain, a sender and a nonce, or
+	// each input. For a message, and for a family with neither nonces nor inputs, it is a digest of what is signed.
 	Consumes     []string     `cbor:"3,keyasint,omitempty"`
 	Fee          Units        `cbor:"4,keyasint,omitempty"` // the highest that it can pay
 	Size         uint32       `cbor:"5,keyasint,omitempty"` // of a transaction in bytes; 0 for a message
@@ -21,7 +21,7 @@ type SignTransfer struct {
 	// Terms are set only in a request for approval, which has nothing else but Name and Transfer.
 	Terms Terms `cbor:"10,keyasint,omitzero"`
 
-	Confirmations []Confirmation `cbor:"11,keyasint,omitempty" level:"3"` // one for each payment, if those have the withdrawal ids
+	Confirmations []Confirmation `cbor:"11,keyasint,omitempty" level:"3"` // one for each payment, if payments have withdrawal ids
 	Coins         Coins          `cbor:"12,keyasint,omitzero" level:"3"`
 	Expires       Time           `cbor:"13,keyasint,omitempty" level:"3"` // of a permit: see Allowance
 
@@ -67,7 +67,7 @@ func Repeatable(c Command) bool {
 	return is
 }
 
-// withTerms adds to a transfer what its approvers must see beside it. It returns any other command as it is.
+// withTerms returns the entry's command. If that is a transfer, it adds the Terms that approvers must see with it.
 func (x *execution) withTerms() Command {
 	var c SignTransfer
 	switch signed := x.entry.Command.(type) {
@@ -78,7 +78,7 @@ func (x *execution) withTerms() Command {
 	default:
 		return signed
 	}
-	d, _ := x.state.Wallets().decide(&c, x.deed.Action, x.entry.Actor) // it has passed on a copy of the state
+	d, _ := x.state.Wallets().decide(&c, x.deed.Action, x.entry.Actor) // the same decision has succeeded on a copy of the state
 	c.Terms = d.terms
 	return c.Command(x.deed.Action)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
-// MaxRefusals bounds WalletRules.StopAfterRefusals, and so what a wallet remembers of them.
+// MaxRefusals bounds WalletRules.StopAfterRefusals, and so the number of refusals that a wallet remembers.
 const MaxRefusals = 1000
 
 // refusedRequest is something that a wallet's rules have forbidden.
@@ -19,18 +19,18 @@ type refusedRequest struct {
 	Why  string   `cbor:"4,keyasint,omitempty"`
 }
 
-// CountRefusal counts what a wallet's rules have forbidden, and stops the wallet at the number that they set. The node proposes it in
-// the name of the caller, so the leader checks their right to sign.
+// CountRefusal counts a request that a wallet's rules have forbidden, and stops the wallet when the count reaches
+// StopAfterRefusals. The node proposes the command in the name of the caller, so the leader checks the caller's right to sign.
 type CountRefusal struct {
 	Name KeyName  `cbor:"1,keyasint,omitempty"`
 	Hash [32]byte `cbor:"2,keyasint,omitzero"`  // of what was asked, so that a repeat counts once
 	Why  string   `cbor:"3,keyasint,omitempty"` // the refusal, for the approvers who release the wallet
 }
 
-// shownRefusals are kept of those that stopped a wallet.
+// shownRefusals is how many of the latest refusals a stopped wallet keeps.
 const shownRefusals = 3
 
-// RefusalOf counts a refusal of what has a hash.
+// RefusalOf returns the command that counts the refusal of a request with the given hash.
 func RefusalOf(name KeyName, hash [32]byte, message string) CountRefusal {
 	return CountRefusal{name, hash, Misuse{Detail: strings.TrimPrefix(message, forbiddenBy(name))}.Cleaned().Detail}
 }
@@ -42,14 +42,15 @@ func forbiddenBy(name KeyName) string {
 func (c CountRefusal) key() KeyName { return c.Name }
 func (c CountRefusal) repeatable()  {}
 
-// Refusals is the number that count towards the stop at a time.
+// Refusals returns how many refusals count towards the stop at the given time.
 func (w *Wallet) Refusals(now Time) int { return len(w.refusals(now)) }
 
 func (w *Wallet) refusals(now Time) []refusedRequest {
 	return slices.DeleteFunc(slices.Clone(w.Refused), func(r refusedRequest) bool { return !r.At.Add(w.Rules.Period).After(now) })
 }
 
-// Counts reports whether the command would change the state. A node proposes no other, so a client causes few entries in each period.
+// Counts reports whether the command would change the state. A node proposes the command only if it would, so a
+// client can cause only a few entries in each period.
 func (ws Wallets) Counts(c CountRefusal) bool {
 	k, w, err := ws.find(c.Name)
 	return err == nil && w.Rules.StopAfterRefusals > 0 && !w.Stopped && k.SignsBy() == OpSignTransfer &&
@@ -76,7 +77,7 @@ func (c CountRefusal) apply(x *execution) error {
 	return nil
 }
 
-// replay stops the wallet again, so that those who release it after the restore know of the stop.
+// replay stops the wallet again, so that the approvers who release it after the restore know of the stop.
 func (c CountRefusal) replay(r *restore) Taken {
 	if !r.state.Wallets().Counts(c) {
 		return Taken{}
@@ -93,7 +94,8 @@ func (w *Wallet) WhyStopped() string {
 	return text
 }
 
-// byStop is no suspension, because a client can cause it: a way out goes to the approvers, and a rescue never gets here.
+// byStop refuses a transaction of a stopped wallet. A stop is weaker than a suspension, because a client can cause
+// it: a cancellation or revocation goes to the approvers instead, and a rescue skips this check.
 func (d *decision) byStop() error {
 	if !d.wallet.Stopped {
 		return nil

@@ -63,7 +63,7 @@ func typedField(v reflect.Value, i int) reflect.Value {
 	return reflect.ValueOf(Address(field.String()))
 }
 
-// Addresses converts a list.
+// Addresses converts strings to Address values.
 func Addresses(list []string) (all []Address) {
 	for _, a := range list {
 		all = append(all, Address(a))

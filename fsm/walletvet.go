@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// Vet is Assess for a node that is about to propose the command for an identity. It allows what Apply allows, but of several refusals
-// it reports the final one. It may change c to fit the cluster's feature level. It cannot see the entries that are committed between
-// this state and the command.
+// Vet is Assess for a node that is about to propose the command for an identity. It allows what Apply allows, but
+// if several refusals apply, it prefers a permanent refusal. It may change c to fit the cluster's feature level.
+// It cannot see the entries that are committed between this state and the command.
 func (ws Wallets) Vet(c *SignTransfer, op Action, by Actor) Assessment {
 	c.Validity = c.Validity.recordedAt(ws.state.FeatureLevel())
 	a := ws.assessForLevel(c, op, by)
@@ -17,7 +17,8 @@ func (ws Wallets) Vet(c *SignTransfer, op Action, by Actor) Assessment {
 	return a
 }
 
-// assessForLevel makes up for Apply below WayOutLevel, as far as a proposer can. It names the requests that must be withdrawn first.
+// assessForLevel is Assess, but below WayOutLevel it compensates for the rules that Apply lacks, as far as a
+// proposer can. It then also lists the requests that must be withdrawn first.
 func (ws Wallets) assessForLevel(c *SignTransfer, op Action, by Actor) Assessment {
 	if ws.state.FeatureLevel() >= WayOutLevel {
 		return ws.Assess(c, op, by)
@@ -36,8 +37,8 @@ func (ws Wallets) assessForLevel(c *SignTransfer, op Action, by Actor) Assessmen
 	return a
 }
 
-// uncounted reports whether the decision has taken payments for a cancellation, although they need approvers, are not allowed, or
-// exceed what their spend counts already.
+// uncounted reports whether the decision has treated payments as a cancellation, although they need approvers, are
+// not allowed, or exceed what their spend counts already.
 func (d *decision) uncounted() bool {
 	if !d.waived || d.op != OpSignTransfer {
 		return false
@@ -55,8 +56,8 @@ func (d *decision) uncounted() bool {
 	return false
 }
 
-// apart names what a transaction consumes so that only the fee bumps of its transfer join it. It then counts in full beside the
-// transactions that it replaces, which is never too little, and their number does not stop it.
+// apart returns a replacement for c.Consumes with which only fee bumps of the same transfer join the transaction's spend. The transaction
+// then counts in full beside the transactions that it replaces, which never undercounts, and their number cannot get it refused.
 func apart(c *SignTransfer) []string {
 	transfer, all := c.Transfer.Hash(), make([]string, len(c.Consumes))
 	for i, consumed := range c.Consumes {

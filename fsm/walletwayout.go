@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// wayOut reports whether the transaction takes back what the wallet has signed: it cancels a transaction inside the window, or only
-// revokes allowances. It moves nothing but its fee.
+// wayOut reports whether the transaction is a "way out", which takes back what the wallet has signed: it cancels a
+// transaction inside the window, or only revokes allowances. It moves nothing but its fee.
 func (d *decision) wayOut() bool {
 	t := &d.Transfer
 	pays := slices.ContainsFunc(t.Payments, func(p Payment) bool { return !p.revokes() })
@@ -15,7 +15,8 @@ func (d *decision) wayOut() bool {
 	return d.level >= WayOutLevel && (cancels || revokes)
 }
 
-// unlessWayOut returns the refusal of a bound that a client can fill. A way out goes to the approvers instead.
+// unlessWayOut returns the given refusal, which is for a bound that a client can exhaust. For a way out it
+// requires the approvers instead, so that such a client cannot block a cancellation or revocation.
 func (d *decision) unlessWayOut(bound string, refusal error) error {
 	if !d.wayOut() {
 		return refusal
@@ -25,7 +26,7 @@ func (d *decision) unlessWayOut(bound string, refusal error) error {
 }
 
 // outbids reports whether a way out may exceed the limit on one transaction's fee. A client can sign at that limit, and a chain only
-// accepts a replacement that pays more, so it may pay up to twice the fee of any transaction that it replaces.
+// accepts a replacement that pays more, so a way out may pay up to twice the fee of any transaction that it replaces.
 func (d *decision) outbids() bool {
 	atLeastHalf := func(g signing) bool { return d.fee.Cmp(new(big.Int).Lsh(g.Fee.Int(), 1)) <= 0 }
 	return d.wayOut() && slices.ContainsFunc(d.Consumes, func(consumed string) bool {
@@ -34,7 +35,8 @@ func (d *decision) outbids() bool {
 	})
 }
 
-// plainCancellation reports whether the transfer is a cancellation without a withdrawal id. All of those in a spend are one signing.
+// plainCancellation reports whether the transfer is a cancellation without a withdrawal id. All such cancellations
+// in a spend share one signing.
 func (t *Transfer) plainCancellation() bool { return t.Kind == KindCancellation && t.Withdrawal == "" }
 
 // asksForWayOut reports whether the entry's request is for a rescue, a cancellation or a revocation, or for a command that one of
@@ -47,13 +49,14 @@ func (x *execution) asksForWayOut() bool {
 	case SignRescue, SetRescue, SetWalletRules, ReleaseWallet:
 		return true
 	case SignTransfer:
-		d, _ := x.state.Wallets().decide(&c, OpSignTransfer, x.entry.Actor) // it has passed on a copy of the state
+		d, _ := x.state.Wallets().decide(&c, OpSignTransfer, x.entry.Actor) // the same decision has succeeded on a copy of the state
 		return d.wayOut()
 	}
 	return false
 }
 
-// approvesWayOut reports whether the entry approves such a request. Only an approver can, once, so these entries are few.
+// approvesWayOut reports whether the entry approves a request for a way out. Only an approver can do that, and
+// only once, so these entries are few.
 func (x *execution) approvesWayOut() bool {
 	c, is := x.entry.Command.(DecideRequest)
 	if !is || !c.Approve {
@@ -63,8 +66,9 @@ func (x *execution) approvesWayOut() bool {
 	return r != nil && r.WayOut
 }
 
-// superseded lists an identity's open requests for a transfer that is about to be signed without approvers. Each of them would pay
-// the transfer a second time. A fee bump of what was allowed before supersedes nothing: the request is then for another payment.
+// superseded lists an identity's open requests for a transfer that is about to be signed without approvers. Each
+// of these requests would pay the transfer a second time. A fee bump of a transfer that was allowed before
+// supersedes no request, because the request is then for another payment.
 func (d *decision) superseded(by Actor) (all []*ChangeRequest) {
 	if d.signing.Approval != nil || d.bumpsUnapproved() {
 		return nil

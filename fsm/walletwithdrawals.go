@@ -14,23 +14,24 @@ import (
 // keptConsumed is how many of a transaction's inputs each of its withdrawal ids remembers. A batch can have 500 of both.
 const keptConsumed = 4
 
-// withdrawal is a withdrawal id that has been used. It is kept for the wallet's period, and for as long as its confirmation is valid.
-// Without a nonce it is kept that long in any case, because its transaction can be valid for a day, or until its Validity ends.
+// withdrawal is a withdrawal id that has been used. It is kept for the wallet's period, and for as long as its
+// confirmation is valid. On a chain without nonces it is kept that long even without a confirmation, because its
+// transaction can be valid for a day, or until its Validity ends.
 type withdrawal struct {
 	Wallet KeyName `cbor:"1,keyasint,omitempty" level:"2"`
 	ID     string  `cbor:"2,keyasint,omitempty" level:"2"`
-	Spend  uint64  `cbor:"3,keyasint,omitempty" level:"2"` // its Index
+	Spend  uint64  `cbor:"3,keyasint,omitempty" level:"2"` // the Index of its spend
 	Until  Time    `cbor:"4,keyasint,omitempty" level:"2"`
-	// Consumes is used up by every transaction with this id. It allows a replacement once the spend has left the window.
+	// Consumes is what every transaction with this id uses up. It allows a replacement after the spend has left the window.
 	Consumes []string `cbor:"5,keyasint,omitempty" level:"3"`
-	// Confirmed is when the confirmation was issued that was accepted for it. That one stays valid for replacements.
+	// Confirmed is when the accepted confirmation for this id was issued. That confirmation stays valid for replacements.
 	Confirmed Time   `cbor:"6,keyasint,omitempty" level:"3"`
 	Last      string `cbor:"7,keyasint,omitempty" level:"3"` // the id of the latest transaction
 }
 
 func (u *withdrawal) id() string { return inWallet(u.Wallet, u.ID) }
 
-// endID differs from that of any spend, whose id has one blank.
+// endID returns the record's id in windows.ends. The extra space keeps it apart from the id of any spend, which has only one space.
 func (u *withdrawal) endID() string { return endID(u.Until, " "+u.id()) }
 
 func (u *withdrawal) put(s *State) {
@@ -60,7 +61,7 @@ func (s *restoration) restoreWithdrawal(u *withdrawal) error {
 	return nil
 }
 
-// withdrawals lists the transfer's withdrawal id, or those of its payments.
+// withdrawals returns the transfer's withdrawal id, or the withdrawal ids of its payments.
 func (t *Transfer) withdrawals() (ids []string) {
 	if t.Withdrawal != "" {
 		ids = append(ids, t.Withdrawal)
@@ -123,7 +124,8 @@ func (a Assessment) RememberedUntil() Time {
 	return d.rememberedUntil(d.wallet, d.state.now)
 }
 
-// bindWithdrawals ties the transaction's ids to the spend that it has joined, until the given time. Accepted is as in decision.
+// bindWithdrawals ties the transaction's withdrawal ids to the spend that it has joined, until the given time. For
+// accepted, see decision.accepted.
 func (c *SignTransfer) bindWithdrawals(s *State, w *Wallet, p *spend, until Time, accepted map[string]Time) {
 	for _, id := range c.Transfer.withdrawals() {
 		u := &withdrawal{Wallet: w.Key, ID: id, Spend: p.Index, Until: until}
@@ -134,9 +136,9 @@ func (c *SignTransfer) bindWithdrawals(s *State, w *Wallet, p *spend, until Time
 	}
 }
 
-// byWithdrawal refuses a withdrawal id that belongs to transactions which this one does not replace. If their spend has left the window,
-// it narrows what this transaction counts as consuming, so that whatever joins it later excludes them too. Without a nonce, it also
-// refuses a second id for the same bytes: two equal withdrawals that name the same recent block would be paid once.
+// byWithdrawal refuses a withdrawal id that belongs to earlier transactions which this transaction does not replace. If their spend has
+// left the window, it narrows d.consumes, so that any later replacement excludes the earlier transactions too. On a chain without nonces,
+// it also refuses a second id for the same bytes: two equal withdrawals that name the same recent block would be paid only once.
 func (d *decision) byWithdrawal() error {
 	for _, id := range d.Transfer.withdrawals() {
 		used, has := d.state.withdrawals.Get(inWallet(d.Name, id))
@@ -167,7 +169,8 @@ func (d *decision) byWithdrawal() error {
 	return nil
 }
 
-// confirmed checks the second service's signatures, if a limit demands them: one for the transfer, or one for each of its payments.
+// confirmed checks the second service's signatures, if the limit demands them. There is either one signature for
+// the transfer, or one for each of its payments.
 func (d *decision) confirmed(l *Limit) error {
 	if len(l.ConfirmedBy) == 0 {
 		return nil
@@ -215,7 +218,8 @@ func (d *decision) confirms(l *Limit, t *Transfer, c Confirmation, what string) 
 	return nil
 }
 
-// ownerHint continues the refusal of a transferFrom's confirmation, whose text depends on the feature level.
+// ownerHint returns the rest of the message that refuses the confirmation of a transferFrom, whose signed text
+// depends on the feature level.
 func (t *Transfer) ownerHint(level uint32) string {
 	switch {
 	case t.Owner() == "":
@@ -281,7 +285,8 @@ func (t *Transfer) paymentsText(cluster string, wallet KeyName, issuedAt int64) 
 	return string(b)
 }
 
-// Alone is payment number i as a transfer of its own, with its withdrawal id. A ledger confirms that, and so need not know of batches.
+// Alone returns payment i as a separate transfer, with its withdrawal id. A ledger confirms that transfer, so it
+// need not know about batches.
 func (t *Transfer) Alone(i int) *Transfer {
 	one := *t
 	one.Payments, one.Withdrawal = t.Payments[i:i+1], t.Payments[i].Withdrawal
