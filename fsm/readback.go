@@ -15,8 +15,9 @@ func (s *State) WriteCheckedSnapshot(w io.Writer) error {
 	return r.finish()
 }
 
-// readBack gives the records that are being written to the code of a restore. It does not keep the kinds of which there may be
-// millions, because that would double the node's memory. Keys and tombstones are not decoded either: their checksums vouch for them.
+// readBack passes the records that are being written to the code that restores a snapshot. It does not keep
+// records of the kinds that may number millions, because that would double the node's memory. It does not decode
+// keys and tombstones either: their checksums already show whether they are intact.
 type readBack struct {
 	source *State
 	digest digester
@@ -31,7 +32,7 @@ func (s *State) newReadBack() *readBack {
 	return &readBack{source: s, digest: newDigester(), into: into}
 }
 
-// read takes the records in the order of a snapshot.
+// read adds a record to the digest and decodes it. Records must arrive in the order of a snapshot.
 func (r *readBack) read(framed []byte) {
 	r.digest.add(framed)
 	r.decode(framed)

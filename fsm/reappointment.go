@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// An approver whose certificate has expired cannot renew it, and a new one may need the approval that nobody can give any more. So
-// while a rule lacks its quorum, custodians can reappoint its expired approvers. Each new certificate has the origin of the expired
-// one, as a renewal does, so no group and no rule changes.
+// An approver whose certificate has expired cannot renew it, and a new certificate may need an approval that
+// nobody can give any more. So while a rule lacks its quorum, custodians can reappoint its expired approvers. Each
+// new certificate has the origin of the expired certificate, as a renewal does, so no group and no rule changes.
 
 // MaxReappointed bounds the approvers of one ceremony. It is enough for the largest quorum.
 const MaxReappointed = maxQuorum
@@ -39,8 +39,8 @@ func reappointmentMessage(roster [32]byte, proposed uint64, all []Reappointment)
 type approverRecords struct {
 	Approvals // with the origins that are valid now
 	rules     []namedRule
-	// latest is the last certificate that was recorded for each approver's origin, or nil. It decides whether the approver is revoked:
-	// holders revoke their earlier certificates when they renew, and nobody needs to revoke one that has expired.
+	// latest is the last certificate that was recorded for each approver's origin, or nil. It decides whether the approver is revoked,
+	// because holders revoke their earlier certificates when they renew, and nobody needs to revoke an expired certificate.
 	latest map[string]*Certificate
 }
 
@@ -76,8 +76,8 @@ func (rs approverRecords) checkExpired(m Member) error {
 	return nil
 }
 
-// reappointable finds the member whom custodians can reappoint under a name, and the rule that needs them. An origin narrows the
-// search, because groups may know one name by different certificates.
+// reappointable returns the member whom custodians can reappoint under the given name, and the rule that needs them. If asked
+// has an origin, the member must have it too, because groups may know the same name by different certificates.
 func (rs approverRecords) reappointable(asked Member) (Member, Approval, error) {
 	var refused, unneeded, misnamed error
 	for _, rule := range rs.rules {
@@ -103,7 +103,8 @@ func (rs approverRecords) reappointable(asked Member) (Member, Approval, error) 
 		"%s is not an approver of any rule, and custodians reappoint only existing approvers; %s", asked.Who, seeApproversExpired))
 }
 
-// awaitsReappointment reports whether a rule lacks its quorum, and reappointed approvers could give it to a requester.
+// awaitsReappointment reports whether a rule lacks its quorum, and would have a quorum for this requester if its
+// expired approvers were reappointed.
 func (as Approvals) awaitsReappointment(rule Approval, requester Actor) bool {
 	if as.state.FeatureLevel() < reappointmentLevel || as.Capacity(rule) >= int(rule.Quorum) {
 		return false
@@ -117,8 +118,8 @@ func (as Approvals) awaitsReappointment(rule Approval, requester Actor) bool {
 	return rs.capacity(rule, nil, WhoOf(requester)) >= int(rule.Quorum)
 }
 
-// checkReappointments returns them with their origins, and the detail of the event that starts their ceremony. All are judged before
-// any is recorded, so one ceremony can bring back more approvers than the quorum.
+// checkReappointments returns the reappointments with their origins filled in, and the detail of the event that starts their
+// ceremony. It checks all of them before any is recorded, so one ceremony can reappoint more approvers than the quorum.
 func (x *execution) checkReappointments(asked []Reappointment) (all []Reappointment, detail string, _ error) {
 	if len(asked) > MaxReappointed {
 		return nil, "", invalid("one ceremony can reappoint at most %d approvers", MaxReappointed)
@@ -144,8 +145,8 @@ func (x *execution) checkReappointments(asked []Reappointment) (all []Reappointm
 		strings.Join(names, ","), strings.Join(keys, ","), strings.Join(slices.Compact(operations), ",")), nil
 }
 
-// check requires a key that is new to the cluster, because an administrator may have generated an earlier one. No replica can know
-// who generated a new key: custodians vouch for that when they sign its fingerprint.
+// check requires a key that is new to the cluster, because an administrator may have generated a key that was used
+// before. No replica can know who generated a new key: custodians vouch for that when they sign its fingerprint.
 func (r Reappointment) check(x *execution, others []Reappointment) error {
 	c := r.Certificate
 	if err := cmp.Or(c.check(x, c.appointedAt(x.state.now)), validSize("the certificate", r.DER, 1, maxCertificate)); err != nil {

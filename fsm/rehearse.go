@@ -1,15 +1,15 @@
 package fsm
 
 const (
-	// sampledKeys takes less time to scan than an entry takes to commit.
+	// sampledKeys is how many keys a rehearsal scans. Scanning that many takes less time than committing an entry.
 	sampledKeys = 4096
 	// maxRehearsed bounds the creations in a shared copy, which would otherwise grow while nothing commits.
 	maxRehearsed = 64
 )
 
-// Rehearse runs a stamped entry on a copy, only so that a panic happens before the entry is in the log. To keep the cost
-// independent of the catalog's size, a scan visits at most sampledKeys keys, and expired requests stay. The result may
-// be wrong, so there is none.
+// Rehearse runs a stamped entry on a copy of the state, so that any panic happens before the entry is in the log.
+// To keep the cost independent of the catalog's size, a scan visits at most sampledKeys keys, and expired requests
+// are not removed. The result may therefore be wrong, so Rehearse does not return it.
 func (s *State) Rehearse(e Entry) {
 	switch e.Command.(type) {
 	case CreateKey, CreateObject:

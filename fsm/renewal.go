@@ -11,7 +11,7 @@ import (
 // Renewed is the certificate that a node has signed under a standing order, for the material in the same ExecuteDue.
 type Renewed struct {
 	Issued Issued `cbor:"1,keyasint,omitzero"`
-	// Checked is the index of the state in which the leader found the owner's rights, which replicas cannot evaluate.
+	// Checked is the index of the state in which the leader checked the owner's rights. Replicas cannot evaluate those rights.
 	Checked uint64 `cbor:"2,keyasint,omitempty"`
 }
 
@@ -26,13 +26,14 @@ func (s *State) CredentialsOf(who Actor, at Time) (all []*Certificate) {
 	return all
 }
 
-// RenewalParent returns the parent's chain under which a key with a standing order is renewed next, or what prevents that.
-// It checks everything but the owner's grants.
+// RenewalParent returns the parent's chain under which a key with a standing order is renewed next, or an error
+// that says what prevents the renewal. It checks everything but the owner's grants.
 func (is Issuers) RenewalParent(k *Key, now Time) (Chain, error) {
 	return is.renewalParent(k, now, false)
 }
 
-// renewalParent can also choose another root. Release 0.6 proposed that, so Apply accepts it below GenerationsLevel.
+// renewalParent is RenewalParent, but if mayMove is set it can also choose a chain under another root. Release 0.6
+// proposed such renewals, so Apply accepts them below GenerationsLevel.
 func (is Issuers) renewalParent(k *Key, now Time, mayMove bool) (Chain, error) {
 	s := is.state
 	r := k.Renewal
@@ -59,7 +60,7 @@ func (is Issuers) renewalParent(k *Key, now Time, mayMove bool) (Chain, error) {
 		return Chain{}, refuse(CodeState, "its parent %s has no certificate", parent.Name)
 	}
 	sameRoot := current.SameRoot(own)
-	if parent.Renewal == nil || (!sameRoot && !mayMove) { // so its end will be the same on the date
+	if parent.Renewal == nil || (!sameRoot && !mayMove) { // the parent's chain will still expire at the same time when the renewal is due
 		now = max(now, k.renewalDate(class))
 	}
 	until := now.Add(r.shortestLife(class))
@@ -82,7 +83,7 @@ func (is Issuers) renewalParent(k *Key, now Time, mayMove bool) (Chain, error) {
 	return current, is.certifies(parent, current, until)
 }
 
-// certifies returns nil if a version of a CA can, without a person, sign a CA certificate that lasts beyond a time.
+// certifies returns nil if the parent's version with chain c can sign, without an approval, a CA certificate that lasts beyond until.
 func (is Issuers) certifies(parent *Key, c Chain, until Time) error {
 	switch p := is.state.Permit(OpIssueCA, parent, *parent.VersionRecord(c.Version), ""); {
 	case !p.Allowed:
@@ -98,7 +99,8 @@ func (is Issuers) certifies(parent *Key, c Chain, until Time) error {
 	return nil
 }
 
-// keptChains returns a copy of the chains that stay at a renewal. Those of withdrawn versions go only to make room.
+// keptChains returns a copy of the chains that a renewal keeps. The chain of a version that is no longer published
+// is dropped early only when the CA is running out of room for chains.
 func (is Issuers) keptChains(k *Key, now Time) []Chain {
 	all := is.Of(k.Name).Chains
 	return slices.DeleteFunc(slices.Clone(all), func(c Chain) bool {

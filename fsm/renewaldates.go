@@ -17,7 +17,7 @@ const (
 // renewalWait is how long a CA's successor publishes its CRL before it issues.
 func (c *Class) renewalWait() time.Duration { return cmp.Or(c.PublishBefore, defaultRenewalWait) }
 
-// service is for how long a renewed version can give certificates their longest lifetime.
+// service returns how long a renewed version can issue certificates with the longest lifetime that the CA must offer.
 func (r *Renewal) service(c *Class) time.Duration {
 	return min(r.Life-c.renewalWait(), cmp.Or(c.OriginatorPeriod, r.Life)) - r.Longest
 }
@@ -33,13 +33,14 @@ func (r *Renewal) margin(c *Class) time.Duration {
 	return min(longestRenewalMargin, max(r.service(c), 0)/4)
 }
 
-// lead is how long before a version's end its renewal is due.
+// lead returns how long before a version expires its renewal is due.
 func (r *Renewal) lead(c *Class) time.Duration { return r.Longest + r.margin(c) + c.renewalWait() }
 
-// shortestLife is that of a certificate which would be due for renewal as soon as it takes over.
+// shortestLife returns the lifetime of a CA certificate that would be due for renewal as soon as it takes over.
 func (r *Renewal) shortestLife(c *Class) time.Duration { return r.lead(c) + c.renewalWait() }
 
-// renewalDate is when the next renewal is due. It is zero without an order, while a successor waits, and if the key itself ends.
+// renewalDate returns when the next renewal is due. It returns zero if the key has no standing order, if a
+// successor is waiting, or if the key itself ends no later than its issuing version.
 func (k *Key) renewalDate(c *Class) Time {
 	r := k.Renewal
 	if r == nil {
@@ -49,7 +50,7 @@ func (k *Key) renewalDate(c *Class) Time {
 	if next.Dates != nil && !max(next.Dates.ActivateAt, next.Dates.PutOff, next.Dates.IssuesAt).IsZero() {
 		return 0
 	}
-	if r.Successor == k.Primary { // it takes over in this entry, and followRenewal has yet to see that
+	if r.Successor == k.Primary { // the successor takes over in this entry, and followRenewal has not recorded that yet
 		return 0
 	}
 	v := k.VersionRecord(r.Version)

@@ -14,20 +14,20 @@ const (
 	ActionEndRenewal Action = "key.end-renewal"
 )
 
-// Renewal is a standing order to replace the key and the certificate of an intermediate CA. Each certificate has the
-// constraints of the one before, and a subject that is derived from its subject. See "Renewal of intermediate CAs" in DESIGN.md.
+// Renewal is a standing order to replace the key and the certificate of an intermediate CA. Each new certificate has the constraints of the
+// previous certificate, and a subject derived from the previous subject. See "Renewal of intermediate CAs" in DESIGN.md.
 type Renewal struct {
 	Owner   Actor         `cbor:"1,keyasint,omitempty"` // whose rights each renewal uses
 	GivenAt Time          `cbor:"2,keyasint,omitempty"`
-	Parent  KeyName       `cbor:"3,keyasint,omitempty"` // empty: an external CA
+	Parent  KeyName       `cbor:"3,keyasint,omitempty"` // empty if the parent is an external CA
 	Life    time.Duration `cbor:"4,keyasint,omitempty"` // of each certificate, unless the parent ends earlier
 	// Successor is the version that the order has certified, until it takes over.
 	Successor Version `cbor:"5,keyasint,omitempty"`
 
 	// The rest is copied from the issuer's record, so that the schedule stays a function of a key and its class.
-	Version  Version       `cbor:"6,keyasint,omitempty"` // that issues
-	NotAfter Time          `cbor:"7,keyasint,omitempty"` // of its chain
-	Longest  time.Duration `cbor:"8,keyasint,omitempty"` // lifetime that the CA must be able to give
+	Version  Version       `cbor:"6,keyasint,omitempty"` // the version that issues certificates
+	NotAfter Time          `cbor:"7,keyasint,omitempty"` // when that version's chain expires
+	Longest  time.Duration `cbor:"8,keyasint,omitempty"` // the longest lifetime that the CA must be able to give
 }
 
 // Renewing lists the keys that have a standing order, by name.
@@ -58,7 +58,7 @@ func (is Issuers) recordOf(c Chain) *Issued {
 	return nil
 }
 
-// CutShort reports whether the first certificate of a chain expires when it does only because its parent ends then.
+// CutShort reports whether the lifetime of a chain's first certificate was shortened to fit its parent's expiry.
 func (is Issuers) CutShort(c Chain) bool {
 	own := is.recordOf(c)
 	if own == nil || len(c.Certificates) == 1 {
@@ -69,7 +69,7 @@ func (is Issuers) CutShort(c Chain) bool {
 	return parent != nil && is.End(parent, above).Before(own.NotAfter.Add(time.Second))
 }
 
-// SetRenewal gives a standing order in the caller's name, or takes over the one that the CA has.
+// SetRenewal gives a standing order in the caller's name. If the CA already has an order, the caller takes it over.
 type SetRenewal struct {
 	Key  KeyName       `cbor:"1,keyasint,omitempty"`
 	Life time.Duration `cbor:"2,keyasint,omitempty"`
@@ -142,7 +142,7 @@ func (c SetRenewal) apply(x *execution) error {
 	return nil
 }
 
-// AdmitsRenewal runs those checks of a standing order that need no key, so that they come before a new CA's name is taken.
+// AdmitsRenewal runs the checks of a standing order that need no key, so that a bad order is refused before a new CA's name is taken.
 func (s *State) AdmitsRenewal(owner Actor, class string, life time.Duration) Result {
 	order := Renewal{Owner: owner, Life: life}
 	if err := order.valid(cmp.Or(s.Classes().Record(class), new(Class))); err != nil {
@@ -192,7 +192,8 @@ func (c EndRenewal) replay(r *restore) Taken {
 	return r.repeat(keySubject(c.Key), c)
 }
 
-// endRenewal also takes the date from a waiting successor, which would otherwise put a revoked CA back into service.
+// endRenewal removes the key's standing order. It also clears the activation date of a waiting successor, which
+// would otherwise put a revoked CA back into service.
 func (k Key) endRenewal(x *execution, reason string) {
 	if v, has := k.Version(k.Renewal.Successor); has && v.Dates != nil {
 		v.Dates = v.Dates.without(func(d *Dates) {
@@ -207,14 +208,15 @@ func (k Key) endRenewal(x *execution, reason string) {
 	k.logRenewalEnd(x, reason)
 }
 
-// logRenewalEnd emits an event with a command of its own, because a restore may lack the version that caused the end.
+// logRenewalEnd emits an event that carries its own EndRenewal command, so that a restore can end the order even
+// if it lacks the version that caused the end.
 func (k *Key) logRenewalEnd(x *execution, reason string) {
 	x.emitWith(EndRenewal{Key: k.Name}, Event{
 		Subject: keySubject(k.Name), SubjectID: string(k.ID), From: "ordered", To: "ended", Reason: reason,
 	})
 }
 
-// renewalEnd says why a key's order cannot stand, or returns "". The texts appear in events.
+// renewalEnd returns why a key's standing order must end, or "" if it can continue. The texts appear in events.
 func (is Issuers) renewalEnd(k *Key) string {
 	r := k.Renewal
 	if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.CompromisedAt.After(r.GivenAt) }) {
@@ -236,7 +238,7 @@ func (is Issuers) renewalEnd(k *Key) string {
 	return ""
 }
 
-// followRenewals brings the orders up to date that the entry's command may have affected.
+// followRenewals updates the standing orders that the entry's command may have affected.
 func (x *execution) followRenewals() {
 	if x.state.FeatureLevel() < FinishedLevel {
 		return
@@ -272,7 +274,7 @@ func (x *execution) followRenewals() {
 	}
 }
 
-// followRenewal updates the order of a key, and then those of the CAs above it, whose dates depend on it.
+// followRenewal updates the standing order of a key, and then the orders of the CAs above it, whose dates depend on that order.
 func (x *execution) followRenewal(name KeyName) {
 	issuers := x.state.Issuers()
 	set, _ := x.entry.Command.(SetIssuer)

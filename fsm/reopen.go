@@ -2,7 +2,7 @@ package fsm
 
 import "strings"
 
-// Originates reports whether an action needs an active version, so that a deactivation ends it.
+// Originates reports whether an action needs an active version, and so is refused after a deactivation.
 func (s *State) Originates(op Action) bool {
 	return op.Deed().Protects() && (op != OpDerive || s.FeatureLevel() < agreementLevel)
 }
@@ -12,8 +12,8 @@ func (k *Key) agreementEnded(v *KeyVersion) bool {
 	return v.underlying() == StateDeactivated && strings.HasPrefix(k.Algorithm, "ecdh-") && k.Kind().Allows(OpDerive)
 }
 
-// reopen lets versions process data again whose recipient period or key agreements have ended, if their present class gives them
-// more time. They stay deactivated, and a suspension stays in force.
+// reopen lets the given versions process data again after their recipient period or their key agreements have ended, if their
+// present class gives them more time. The versions stay deactivated, and a suspension stays in force.
 func (c ChangeKey) reopen(x *execution, k Key, fit []Version) {
 	for _, n := range fit {
 		v, _ := k.Version(n)
@@ -33,7 +33,7 @@ func (c ChangeKey) reopen(x *execution, k Key, fit []Version) {
 	x.result.KeyID = k.ID
 }
 
-// withinPeriod returns those of the given versions whose recipient period still runs in the key's class.
+// withinPeriod returns the given versions whose recipient period has not ended in the key's class. It fails if there are none.
 func (k *Key) withinPeriod(x *execution, versions []Version) ([]Version, error) {
 	period := x.state.Classes().Record(k.Class).RecipientPeriod
 	var running []Version

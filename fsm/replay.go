@@ -6,17 +6,17 @@ import (
 	"strings"
 )
 
-// LostLog is what the files of a restore record of the time after its state.
+// LostLog is what the files of a restore record about the time after the restored state.
 type LostLog struct {
 	Events []Event // in their order; see Event.MattersToRestore
 	Level  uint32  // the highest feature level that a file declares, or 0
-	// Sparse reports that a part is known only from the events that carry a command.
+	// Sparse reports that, for part of that time, only the events that carry a command are known.
 	Sparse bool
 }
 
-// Replay is what came of a LostLog.
+// Replay is the outcome of replaying a LostLog.
 type Replay struct {
-	Level    uint32 // to which the state was raised, or 0
+	Level    uint32 // the feature level to which the state was raised, or 0
 	Commands []Replayed
 	// Lost has the changes that no replay has reproduced. An event is never both here and in Commands.
 	Lost []Event
@@ -41,7 +41,7 @@ const (
 	resetFactor  Action = "factor.reset" // it stops a stolen device, but lets anyone with the credential enrol another
 )
 
-// outlivesNodes reports whether the event is of an administrative change that a new epoch does not undo anyway.
+// outlivesNodes reports whether the event records an administrative change that a new epoch would not undo anyway.
 func (e Event) outlivesNodes() bool {
 	switch e.Action {
 	case abortCeremony: // the shares that it dealt may still open the master key
@@ -55,8 +55,8 @@ func (e Event) outlivesNodes() bool {
 	return e.Action.Urgency() == Administrative && e.Action.On() != "node" && e.Action.On() != "ceremony"
 }
 
-// Replay applies the restrictions of a lost log to a state that nobody serves. It does not take a replay method's word for the
-// outcome: it sees every refusal, and compares the events of each replay with those of the lost entry.
+// Replay applies the restrictions of a lost log to a state that no node serves yet. It does not trust the outcome that a command's replay
+// method reports: it sees every refusal, and compares the events of each replay with the events of the lost entry.
 func (m *Machine) Replay(now Time, by Actor, lost LostLog) (done Replay, events []Event, err error) {
 	level, err := lost.level()
 	if err != nil {
@@ -131,7 +131,7 @@ func (done *Replay) entry(m *Machine, now Time, lost []Event, sparse bool) (even
 			done.Added = append(done.Added, e)
 		}
 		switch idle := taken == (Taken{}) && len(r.events)+len(r.reservations) == 0; {
-		case idle && m.work.AddsAccess(e): // it must not pass for a restriction that the operator should repeat
+		case idle && m.work.AddsAccess(e): // the report must not show it as a restriction to repeat
 			done.Lost = append(done.Lost, e)
 		case taken != (Taken{}) || e.outlivesNodes() || e.Action.Urgency() == Routine:
 			changed := slices.ContainsFunc(r.events, func(e Event) bool { return e.Action != "key.hold" })
@@ -175,7 +175,7 @@ func (r *restore) judge(t Taken, differs bool) Taken {
 	return t
 }
 
-// doubtLists reports the allow lists of a wallet's rules that may have been others of the same name in the lost cluster.
+// doubtLists adds a note for each allow list in a wallet's rules that the lost cluster may have replaced by another list of the same name.
 func (r *restore) doubtLists(rules *WalletRules, lost []Event, sparse bool) {
 	for _, name := range rules.allowLists() {
 		deleted := func(e Event) bool { return e.Subject == listSubject(name) && e.To == "deleted" }
@@ -200,8 +200,8 @@ func (e Event) effect() effect {
 	return f
 }
 
-// accountsFor reports whether an event needs no report of its own: the state has reached its feature level, the credential that it
-// revoked does not work here, its second factor is enrolled, or it is about a key or a version that is lost as a whole.
+// accountsFor reports whether a lost event needs no report of its own. That is so if the state has reached the event's feature level, if
+// the credential that it revoked does not work here, if its second factor is enrolled, or if its key or version is lost as a whole.
 func (s *State) accountsFor(e Event) bool {
 	if name, ofKey := cutKey(e.Subject); ofKey {
 		return s.KeyRecord(name).lacks(e.Version)
@@ -230,8 +230,8 @@ func (s *State) revocationOf(e Event) Command {
 	return nil
 }
 
-// repeatRevocations revokes every credential that the lost entry revoked. Its command may have reached them through a record that
-// the restored state lacks, such as a renewed certificate.
+// repeatRevocations revokes every credential that the lost entry revoked. The entry's command may have reached
+// those credentials through a record that the restored state lacks, such as a renewed certificate.
 func (r *restore) repeatRevocations(lost []Event, sparse bool) {
 	for _, e := range lost {
 		if !e.aboutCredential() || e.To != "revoked" {

@@ -55,7 +55,7 @@ func ReadNotes(c Command, why string) (cause Phrase, notes []Note) {
 	return readCause(c, strings.TrimPrefix(rest, separator)), notes
 }
 
-// readCause gives the amounts, periods and addresses in the causes of wallets their types.
+// readCause parses the cause of a wallet's request, so that its amounts, periods and addresses become typed values.
 func readCause(c Command, text string) Phrase {
 	switch c.(type) {
 	case SignTransfer:
@@ -74,7 +74,7 @@ func readCause(c Command, text string) Phrase {
 	return optional(text != "", text)
 }
 
-// unformat returns what stands in a text for each %v of a format; nil if the text has another form.
+// unformat is the inverse of fmt.Sprintf: it returns the part of text that matches each %v of format, or nil if text does not match.
 func unformat(format, text string) (values []string) {
 	literals := strings.Split(format, "%v")
 	text, fits := strings.CutPrefix(text, literals[0])

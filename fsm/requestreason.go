@@ -1,7 +1,8 @@
 package fsm
 
-// ExplainRequest gives the requester's reason to an open request whose command has no field for one. The reason is not among the bytes
-// that approvers sign, so the repeat of a transfer finds its request with or without it. It is set once: approvers may have read it.
+// ExplainRequest adds the requester's reason to an open request whose command has no field for a reason. The
+// reason is not among the bytes that approvers sign, so a repeated transfer finds its request with or without the
+// reason. The reason can be set only once, because approvers may have read it.
 type ExplainRequest struct {
 	ID     string `cbor:"1,keyasint,omitempty"`
 	Reason string `cbor:"2,keyasint,omitempty"`

@@ -12,14 +12,14 @@ import (
 type requestTable interface {
 	get(requestKey) (request, bool)
 	set(request) (replaced bool)
-	// popBefore removes the first request if its id is dated before a time, and returns whose it was.
+	// popBefore removes the first request if its id is dated before the given time, and returns the actor who made it.
 	popBefore(Time) (Actor, bool)
 	scan(func(request) bool)
 	Len() int
 	copy() requestTable
 }
 
-// packedRequest is a request in less than half of the memory. After a bulk import there is one for every key.
+// packedRequest stores a request in less than half of its usual memory. That matters because a bulk import leaves a request for every key.
 type packedRequest struct {
 	actor   unique.Handle[Actor]
 	keyID   KeyID
@@ -53,7 +53,7 @@ func (p *packedRequest) unpack() request {
 	return r
 }
 
-// before is the order of the keys, which snapshots and the digest depend on.
+// before orders requests by their requestKey. Snapshots and the digest depend on this order.
 func (p *packedRequest) before(o *packedRequest) bool {
 	order := bytes.Compare(p.id[:], o.id[:])
 	return order < 0 || (order == 0 && p.actor.Value() < o.actor.Value())
@@ -108,7 +108,7 @@ func ordinaryRequests(number byte) kind {
 		init:   func(s *State) { s.requests.ordinary = newRequestTable() },
 		copy:   func(from, to *State) { to.requests.ordinary = from.requests.ordinary.copy() },
 		scan: func(s *State, yield func(any) bool) { // any is the type of the rows of a kind
-			var row request // nobody keeps a row, so one serves for all
+			var row request // callers do not retain a row, so it can be reused
 			s.requests.ordinary.scan(func(r request) bool {
 				row = r
 				return yield(&row)

@@ -12,7 +12,7 @@ import (
 const (
 	// MaxTokenLife bounds the lifetime of a JWT, because no token is recorded or can be revoked.
 	MaxTokenLife = day
-	// switchTime lets requests finish that chose the old version, because a scheduled switch has no barrier.
+	// switchTime is the time allowed for requests that chose the old version to finish, because a scheduled switch has no barrier.
 	switchTime = time.Hour
 	// lookAgain is how long a step is postponed for an obstacle that has no date.
 	lookAgain = day
@@ -42,7 +42,7 @@ func (k *Key) publicationDate(c *Class, primary *KeyVersion) Time {
 	return primary.ActivatedAt.Add(max(period-c.PublishBefore, 0))
 }
 
-// publishSuccessor adds a version that becomes the primary one when relying parties have had time to fetch it.
+// publishSuccessor adds a version that becomes primary after wait, when relying parties have had time to fetch its public key.
 func (k Key) publishSuccessor(x *execution, m Material, wait time.Duration, detail string) {
 	k.addVersion(x, m, x.state.now.Add(wait), "key.rotate", origin{}, detail)
 	k, _ = x.state.Key(k.Name)
@@ -77,7 +77,7 @@ func (s Schedule) Publishing() (keys []KeyName) {
 	return keys
 }
 
-// republish starts the wait of these keys' successors again at the given time, because they could not be fetched before it.
+// republish restarts, from since, the wait of these keys' successors, because relying parties could not fetch them before that time.
 func (x *execution) republish(since Time, keys []KeyName) {
 	for _, name := range keys {
 		k, _ := x.state.Key(name)
@@ -112,7 +112,7 @@ func (x *execution) withheldSuccessors() []KeyName {
 	})
 }
 
-// issuedUntil returns when everything has expired that a replaced version of an issuer may have issued.
+// issuedUntil returns the time by which every token or certificate that a replaced version may have issued has expired.
 func (s Schedule) issuedUntil(k *Key, v *KeyVersion) Time {
 	replaced := k.lastWrite(v)
 	if k.Issues == IssuesJWT {
@@ -127,7 +127,7 @@ func (s Schedule) issuedUntil(k *Key, v *KeyVersion) Time {
 	}
 	lost := s.state.cluster.Unaccounted
 	chain, certified := issuers.Of(k.Name).Chain(v.Version)
-	// Only the latest restore is known. A version that was replaced before it may have lost certificates in an earlier one.
+	// Only the latest restore is known. A version that was replaced before it may have lost certificates in an earlier restore.
 	switch complete := !v.Imported && lost.Before(v.CreatedAt); {
 	case complete:
 	case certified:
@@ -138,15 +138,15 @@ func (s Schedule) issuedUntil(k *Key, v *KeyVersion) Time {
 	return last
 }
 
-// withdraws reports whether the schedule has yet to withdraw a version of an issuer. An imported SSH CA may have signed
-// certificates that never expire.
+// withdraws reports whether the schedule has yet to stop publishing a replaced version of an issuer. An imported
+// SSH CA stays published, because it may have signed certificates that never expire.
 func (k *Key) withdraws(c *Class, v *KeyVersion) bool {
 	replaced := v.Version < k.Primary && v.State > StatePreActive && v.State < StateDestroyScheduled
 	unbounded := v.Imported && k.Issues == IssuesSSH
 	return k.Issues != "" && replaced && !unbounded && v.IssuedUntil.IsZero() && (c.AutoDestroy != 0 || k.getsSuccessors(c))
 }
 
-// withdraw deactivates an issuer's replaced version, which takes it out of what is published, and records when it is finished.
+// withdraw deactivates an issuer's replaced version, so that it is no longer published, and records when the version is finished.
 func (k Key) withdraw(x *execution, n Version) error {
 	v, _ := k.Version(n)
 	order := ChangeKey{Name: k.Name, Version: n, Action: ActionDeactivate, Reason: "its successor has taken over"}

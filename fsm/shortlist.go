@@ -8,22 +8,22 @@ import (
 	"time"
 )
 
-// State.marks indexes the keys that reads ask for by something other than their name. It is derived, and Apply never reads it. Its
-// entries have the form of the schedule's. An ordinary active key has none.
+// State.marks indexes the keys that reads look for by something other than their name. The index is derived from the keys, and
+// Apply never reads it. Its entries have the same form as the schedule's entries. An ordinary active key has no entry.
 const (
 	markObject    DueKind = iota // a KMIP object, at its deactivation date
 	markEnded                    // at the latest deactivation, end of processing, compromise or destruction of a version
 	markHeld                     // see Key.heldByName
-	markWatched                  // it has a Lapsed loss, or manyVersions
-	markUndecided                // a call has made a version kept
+	markWatched                  // a key with a Lapsed loss, or with at least manyVersions versions
+	markUndecided                // a key with a version that is kept because of a call
 	markState                    // markState+state: see Key.ListedAs
 )
 
 // marksKept is the age beyond which a markEnded is not stored. It exceeds the 30 days that alerts look back.
 const marksKept = 35 * 24 * time.Hour
 
-// ListedAs yields the states under which a search finds the key, some perhaps twice. Versions other than the primary one count if they
-// are or will be in use, are compromised, or are about to be lost with all that they encrypted.
+// ListedAs yields the states under which a search finds the key, possibly with duplicates. A version other than the primary
+// counts if it is or will be in use, is compromised, or is about to be lost with all that it encrypted.
 func (k *Key) ListedAs(yield func(KeyState) bool) {
 	for i := range k.Versions {
 		v := &k.Versions[i]
@@ -68,7 +68,7 @@ func (k *Key) mark(s *State, by int) {
 	}
 }
 
-// lastEnded is not earlier than any compromise or past Loss of the key's versions.
+// lastEnded returns a time that is not earlier than any compromise or past Loss of the key's versions.
 func (k *Key) lastEnded() (at Time) {
 	for i := range k.Versions {
 		at = max(at, k.Versions[i].CompromisedAt)
@@ -79,11 +79,11 @@ func (k *Key) lastEnded() (at Time) {
 	return at
 }
 
-// Shortlist spares a read the keys that cannot match its question. It may have further keys, so the reader still tests each one.
-// The zero value has all keys. A Shortlist belongs to the state that returned it.
+// Shortlist lets a read skip the keys that cannot match its query. It may include keys that do not match, so the reader must
+// still test each key. The zero value includes all keys. A Shortlist is valid only for the state that returned it.
 type Shortlist struct{ ranges []indexRange }
 
-// indexRange is the entries of an index that have the class and kind of first, and a time from that of first to last.
+// indexRange selects the entries of an index that have the same class and kind as first, and a time between first.at and last.
 type indexRange struct {
 	index sortedDues
 	first dueEntry
@@ -97,7 +97,7 @@ func (s *State) marked(kind DueKind, from, to Time) indexRange {
 	return indexRange{s.marks, dueEntry{kind: kind, at: from}, to}
 }
 
-// ShortlistStates has the keys that are ListedAs one of the states.
+// ShortlistStates selects the keys that are ListedAs one of the states.
 func (s *State) ShortlistStates(states ...KeyState) (list Shortlist) {
 	if !slices.Contains(states, StateActive) {
 		for _, state := range states {
@@ -107,17 +107,17 @@ func (s *State) ShortlistStates(states ...KeyState) (list Shortlist) {
 	return list
 }
 
-// ShortlistObjects has the KMIP objects.
+// ShortlistObjects selects the KMIP objects.
 func (s *State) ShortlistObjects() Shortlist {
 	return Shortlist{[]indexRange{s.marked(markObject, minTime, maxTime)}}
 }
 
-// ShortlistUndecided has the keys with a version that is Schedule.Undecided.
+// ShortlistUndecided selects the keys with a version that is Schedule.Undecided.
 func (s *State) ShortlistUndecided() Shortlist {
 	return Shortlist{[]indexRange{s.marked(markUndecided, 0, 0)}}
 }
 
-// ShortlistEnded has the keys with a version that was compromised, or lost a use by the schedule, at or after a time.
+// ShortlistEnded selects the keys with a version that was compromised, or lost a use by the schedule, at or after since.
 func (s *State) ShortlistEnded(since Time) Shortlist {
 	if since < s.now.Add(-marksKept) {
 		return Shortlist{}
@@ -125,7 +125,7 @@ func (s *State) ShortlistEnded(since Time) Shortlist {
 	return Shortlist{[]indexRange{s.marked(markEnded, since, maxTime)}}
 }
 
-// ShortlistLosses has the keys with a Loss that is Within d of now or has Lapsed, and those that near their limit of versions.
+// ShortlistLosses selects the keys with a Loss that is Within d of now or has Lapsed, and the keys that are near their limit of versions.
 func (s *State) ShortlistLosses(now Time, d time.Duration) Shortlist {
 	list := s.ShortlistEnded(now.Add(-d))
 	if list.ranges != nil {
@@ -135,14 +135,15 @@ func (s *State) ShortlistLosses(now Time, d time.Duration) Shortlist {
 	return list
 }
 
-// ShortlistDue has the keys with a date in their Calendar or their Fates that is still to come, and is not after a time.
+// ShortlistDue selects the keys whose Calendar or Fates have a future date that is not after until.
 func (s *State) ShortlistDue(until Time) Shortlist {
 	unscheduled := s.marked(markHeld, 0, 0)
 	return Shortlist{append(s.scheduled(until, DueRotate, DueRenew, DueDeactivate, DueProcessingEnd, DueRetire, DueDestroy), unscheduled)}
 }
 
-// scheduled finds dates of some kinds up to a time. The schedule has only a version's next step, which is enough because no recipient
-// period ends before its originator period. It lacks the later dates of pre-active versions, so all of those are included.
+// scheduled returns the ranges of the schedule that hold dates of the given kinds up to until. The schedule has
+// only a version's next step, which is enough because no recipient period ends before its originator period. The
+// schedule lacks the later dates of pre-active versions, so all keys with a pre-active version are included.
 func (s *State) scheduled(until Time, kinds ...DueKind) []indexRange {
 	all := s.ShortlistStates(StatePreActive).ranges
 	for _, l := range s.Schedule().lanes() {
@@ -215,7 +216,7 @@ func (w KeyWalk) chooses(name KeyName) bool {
 	return name > w.After && strings.HasPrefix(string(name), w.Prefix) && (w.Wanted == nil || w.Wanted(name))
 }
 
-// walkTable serves the tables of keys and of tombstones.
+// walkTable yields the entries that w chooses from the table of keys or the table of tombstones.
 func walkTable[V *storedKey | string](table sorted[KeyName, V], w KeyWalk) iter.Seq2[KeyName, V] {
 	return func(yield func(KeyName, V) bool) {
 		table.Ascend(max(w.After, KeyName(w.Prefix)), func(name KeyName, v V) bool {

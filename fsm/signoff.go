@@ -16,7 +16,7 @@ const (
 type SignOffRecord struct {
 	At           Time      `cbor:"1,keyasint,omitempty"`
 	By           Actor     `cbor:"2,keyasint,omitempty"`
-	WithdrawnAt  Time      `cbor:"3,keyasint,omitempty"` // zero: it stands
+	WithdrawnAt  Time      `cbor:"3,keyasint,omitempty"` // zero while the sign-off stands
 	WithdrawnFor FateCause `cbor:"4,keyasint,omitempty"`
 }
 
@@ -35,15 +35,15 @@ func (v *KeyVersion) SignedOff() bool {
 	return v.SignOff != nil && v.SignOff.WithdrawnAt.IsZero() && v.State < StateDestroying
 }
 
-// SignOff states that nobody needs the versions below a given one, or one version that it names. It changes no version's state. A
-// version that is signed off already keeps its date, so a job can repeat the command.
+// SignOff states that nobody needs the versions below Below, or the single version that Version names. It changes
+// no version's state. A version that is signed off already keeps its date, so a job can repeat the command.
 type SignOff struct {
 	Name   KeyName `cbor:"1,keyasint,omitempty"`
 	Below  Version `cbor:"2,keyasint,omitempty"`
 	Reason string  `cbor:"3,keyasint,omitempty"`
-	// Grant is the id of the caller's grant of ActionSignOff. Without one, the command needs the approvals to destroy.
+	// Grant is the id of the caller's grant of ActionSignOff. Without a grant, the command needs the approvals to destroy the key.
 	Grant string `cbor:"4,keyasint,omitempty"`
-	// Version stands in place of Below. It overrules the evidence that the version is needed, so a grant is not enough for it.
+	// Version is set instead of Below. Naming a version overrules the evidence that it is needed, so a grant is not enough.
 	Version Version `cbor:"5,keyasint,omitempty" level:"6"`
 }
 
@@ -119,8 +119,8 @@ func (c SignOff) demand(x *execution, k *Key) error {
 		x.state.Approvals().BeyondGrant(g, k)...)
 }
 
-// WithdrawSignOff withdraws the sign-off of one version, or of every version (0). It also confirms that a version
-// stays which a call has made kept, and keeps a named one that a lifetime finishes. It needs no approval, because it keeps data.
+// WithdrawSignOff withdraws the sign-off of one version, or of every version if Version is 0. It also confirms that a version which is kept
+// because of a call must stay, and it keeps a named version that a lifetime would finish. It needs no approval, because it only keeps data.
 type WithdrawSignOff struct {
 	Name    KeyName `cbor:"1,keyasint,omitempty"`
 	Version Version `cbor:"2,keyasint,omitempty"`
@@ -158,7 +158,8 @@ func (c WithdrawSignOff) apply(x *execution) error {
 	return nil
 }
 
-// replay is for a command without its events. Machine.Replay has them, and takes each version and its cause from there.
+// replay is used when the command's events are not available. Machine.Replay has the events, and takes each
+// version and its cause from them instead.
 func (c WithdrawSignOff) replay(r *restore) Taken {
 	lost := lostEvidence{action: ActionWithdrawSignOff, name: c.Name, cause: BecauseOrdered, reason: c.Reason}
 	if c.Cancelled {

@@ -9,7 +9,7 @@ import (
 // A grant of ActionSignOff lets a job sign off without asking anyone, so the approvals to destroy are given once, for the grant.
 // The grant records them, because a key with other approvers can come into its scope later.
 
-// What approvers are told. Requests store these texts, so they never change.
+// These texts tell approvers why they are asked. Requests store them, so they never change.
 const (
 	whyGivesSignOff = "a holder of sign-off decides alone which versions can be destroyed"
 	whyActsAsHolder = "it lets someone act as a holder of sign-off, who decides alone which versions can be destroyed"
@@ -35,8 +35,8 @@ func (s *State) classesIn(scope Scope) []string {
 	return slices.Sorted(maps.Keys(found))
 }
 
-// demandForSignOff asks for the second factor and the approvals to destroy the keys of a grant of sign-off, and returns those
-// approvals. Other grants need none.
+// demandForSignOff asks for the second factor and the approvals that destroying the keys in the grant's scope
+// would need, and returns those approvals. A grant that does not give sign-off needs neither.
 func (g *Grant) demandForSignOff(x *execution, why string) ([]Approval, error) {
 	if !g.givesSignOff() {
 		return nil, nil
@@ -56,9 +56,10 @@ func (g *Grant) demandForSignOff(x *execution, why string) ([]Approval, error) {
 	return merged.Rules, x.need(why, merged.Rules...)
 }
 
-// demandForCredential asks for the approvals of a command that lets its caller, or a third party, act under a name. reaches reports
-// whether that includes an identity, or a group of an authority. Acting as a holder of sign-off is as good as getting their grant,
-// so it needs the same approvals. Denies and conditions are ignored, because they can stop applying without those approvers.
+// demandForCredential asks for the approvals of a command that lets its caller, or a third party, act under a name. reaches
+// reports whether the command lets them act as a given identity, or as a group of an external authority. Acting as a holder of
+// sign-off gives the same power as getting their grant, so it needs the same approvals. Denies and conditions are ignored,
+// because they can stop applying without the consent of those approvers.
 func (x *execution) demandForCredential(isNew bool, reaches func(Who) bool) error {
 	if err := x.demandIf(isNew, approveGrant); err != nil || !isNew || x.state.FeatureLevel() < KeptLevel {
 		return err
@@ -101,7 +102,7 @@ func (a Access) NewSignOffHolders(command Command) (holders []Who) {
 	return slices.Compact(holders)
 }
 
-// ValidCredentials returns the certificates and tokens that are valid at a time, for each of some identities.
+// ValidCredentials returns, for each of the given identities, the certificates and tokens that are valid at the given time.
 func (s *State) ValidCredentials(of []Who, at Time) map[Who][]*Certificate {
 	all := map[Who][]*Certificate{}
 	s.certificates.Scan(func(_ string, c *Certificate) bool {
@@ -113,8 +114,8 @@ func (s *State) ValidCredentials(of []Who, at Time) map[Who][]*Certificate {
 	return all
 }
 
-// givesSignOffToNewCredential reports whether the command gives sign-off to someone whose credential or authority is newer than its
-// request. The approvers did not see that credential, and were not asked for it, because it could not yet sign off.
+// givesSignOffToNewCredential reports whether the command gives sign-off to someone whose credential or authority is newer than the request
+// r. The approvers did not see that credential. They were not asked when it was issued either, because it could not yet sign off.
 func (x *execution) givesSignOffToNewCredential(r *ChangeRequest) bool {
 	access := x.state.Access()
 	given := access.signOffGivenBy(x.entry.Command)
@@ -144,8 +145,8 @@ func (a Access) heldBy(g *Grant, matches func(Who) bool) bool {
 	return group != nil && slices.ContainsFunc(group.Members, func(m Member) bool { return matches(m.Who) })
 }
 
-// demandForMoveUnderSignOff asks for the approvals to destroy a key that comes under a class's grant of sign-off. The approvers of
-// that grant saw other keys, and a sign-off stays when the key moves back.
+// demandForMoveUnderSignOff asks for the approvals to destroy a key that moves into a class with a grant of
+// sign-off. The approvers of that grant saw other keys, and a sign-off would remain even if the key moved back.
 func (x *execution) demandForMoveUnderSignOff(was, is Class) error {
 	grants := x.state.Access().naming(func(g *Grant) bool { return g.givesSignOff() && g.Scope == ScopeOfClass(is.Name) })
 	if len(grants) == 0 || x.state.FeatureLevel() < KeptLevel {

@@ -2,15 +2,15 @@ package fsm
 
 import "cmp"
 
-// Skipped is a version that a range leaves out.
+// Skipped is a version that a sign-off of a range leaves out.
 type Skipped struct {
 	Version Version
 	Cause   FateCause
-	At      Time // of the evidence
+	At      Time // the time of the evidence that the version is needed
 }
 
-// Covers divides the versions that a sign-off speaks of into those that it covers, whether or not they are signed off already, and
-// those that it skips.
+// Covers divides the versions that a sign-off refers to into covered and skipped versions. The covered versions
+// include any that are signed off already.
 func (s Schedule) Covers(k *Key, c SignOff) (covered []Version, skipped []Skipped) {
 	for i := range k.Versions {
 		switch v := &k.Versions[i]; {
@@ -27,7 +27,7 @@ func (s Schedule) Covers(k *Key, c SignOff) (covered []Version, skipped []Skippe
 	return covered, skipped
 }
 
-// skips returns why a range leaves a version out, or the zero value.
+// skips returns why a sign-off of a range leaves a version out, or the zero value if it does not.
 func (s Schedule) skips(k *Key, v *KeyVersion) Skipped {
 	if kept := s.Kept(k, v); kept != nil {
 		return Skipped{v.Version, kept.Cause, kept.At}
@@ -38,8 +38,8 @@ func (s Schedule) skips(k *Key, v *KeyVersion) Skipped {
 	return Skipped{}
 }
 
-// FirstHeld returns the first version of a range whose destruction is held although the version is not kept. Apply would not skip
-// it, and the sign-off would end the hold, so the proposer must stop the range before it. Below KeptLevel no sign-off ends a hold.
+// FirstHeld returns the first version of a range whose destruction is held although the version is not kept. Apply would not skip that
+// version, and the sign-off would end the hold, so the proposer must stop the range before it. Below KeptLevel no sign-off ends a hold.
 func (s Schedule) FirstHeld(k *Key, below Version) (first Skipped, found bool) {
 	for i := range k.Versions {
 		v := &k.Versions[i]

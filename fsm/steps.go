@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// The index of dates knows only a key and its class, so it has the earliest time of a step. This file adds what the rest of the
-// state says. The scheduler, Apply, previews and key show all ask it.
+// The index of dates knows only a key and its class, so it holds the earliest possible time of a step. This file
+// adds the waits that depend on the rest of the state. The scheduler, Apply, previews and key show all use it.
 
 // StuckAfter is how long a step may be overdue before it counts as stuck.
 const StuckAfter = time.Hour
@@ -20,7 +20,7 @@ const (
 	WaitDate        Wait = "date"
 	WaitPublication Wait = "publication" // relying parties are fetching the next public key
 	WaitExpiry      Wait = "expiry"      // of the version's last token or certificate
-	WaitCertificate Wait = "certificate" // the CA's next version has none
+	WaitCertificate Wait = "certificate" // the CA's next version has no certificate
 	WaitIdle        Wait = "idle"        // the class protects the version as in use
 	WaitRotation    Wait = "rotation"    // the next version must take over first
 	WaitRelease     Wait = "release"     // the key is suspended, locked down or held
@@ -71,7 +71,7 @@ func (s Schedule) step(k *Key, class *Class, kind DueKind, n Version, at Time) K
 	return step
 }
 
-// postpone moves a date of the index whose step must still wait, and reports whether it did.
+// postpone moves a date of the index to a later time if its step must still wait, and reports whether it did.
 func (d Due) postpone(x *execution, k Key) bool {
 	if d.Kind != DueActivate && d.Kind != DueWithdraw && d.Kind != DueRetire {
 		return false
@@ -109,7 +109,8 @@ func (s Schedule) AwaitsRotation(d Due) bool {
 	})
 }
 
-// Steps lists what happens to a key next: first what is stuck or needs a person, then by date, and last what has none.
+// Steps lists what happens to a key next. Steps that are stuck or need a person come first, then steps with a date
+// in order of time, and then steps without a date.
 func (s Schedule) Steps(k *Key, now Time) []KeyStep {
 	class := s.state.Classes().Record(k.Class)
 	if class == nil || k.Destroyed() {

@@ -8,9 +8,9 @@ import (
 	"weak"
 )
 
-// storedKey is a key as the catalog holds it. Most fields of most keys are zero or equal to those of other keys, so a key is packed into
-// less than half of its memory. One that has a field without a place here is kept in full. A new field of Key therefore needs no change
-// in this file, unless most keys will have it.
+// storedKey is a key as the catalog holds it. Most fields of most keys are zero or equal to the fields of other
+// keys, so a key is packed into less than half of its usual memory. A key that sets a field which storedKey lacks
+// is kept in full. A new field of Key therefore needs no change in this file, unless most keys will set it.
 type storedKey struct {
 	name      KeyName
 	id        KeyID
@@ -26,7 +26,7 @@ type storedKey struct {
 	fromDamaged bool // a command has made this record from a damaged one
 
 	mu   sync.Mutex
-	lent weak.Pointer[Key] // what record returned last
+	lent weak.Pointer[Key] // the key that storedKey.record returned last
 }
 
 // keyTraits are the fields that many keys have in common.
@@ -38,7 +38,7 @@ type keyTraits struct {
 
 // keyExtras are the fields that a new secret key lacks.
 type keyExtras struct {
-	full     *Key // if set, only the name is used beside it
+	full     *Key // if set, the key is not packed, and only storedKey.name is used beside it
 	labels   []Label
 	metadata *Metadata
 	barrier  Barrier
@@ -66,7 +66,7 @@ type versionTraits struct {
 // maxPackedVersions bounds the work of unpacking, which a use of any version may need.
 const maxPackedVersions = 16
 
-// storeKey takes over a record, which must not be modified afterwards.
+// storeKey takes ownership of a record, which must not be modified afterwards.
 func storeKey(k *Key) *storedKey {
 	if p := packKey(*k); p != nil {
 		return p
@@ -74,7 +74,8 @@ func storeKey(k *Key) *storedKey {
 	return &storedKey{name: k.Name, extras: &keyExtras{full: k}}
 }
 
-// packKey moves fields out of k, and returns nil if any is left.
+// packKey moves the fields that it can pack out of k. It returns nil if any field is still set afterwards, because
+// that field would be lost.
 func packKey(k Key) *storedKey {
 	p := &storedKey{name: move(&k.Name), id: move(&k.ID), createdAt: move(&k.CreatedAt), revision: move(&k.Revision)}
 	traits := keyTraits{move(&k.Algorithm), move(&k.Class), move(&k.Owner), move(&k.Primary)}
@@ -125,7 +126,7 @@ func move[T any](field *T) (value T) {
 // isZero also works for structs that cannot be compared.
 func isZero[T Key | KeyVersion | keyExtras](v *T) bool { return reflect.ValueOf(v).Elem().IsZero() }
 
-// unpack returns the key. It writes a packed one into room, and reuses the array of room's versions.
+// unpack returns the key. If the key is packed, unpack writes it into room, and reuses the array of room.Versions.
 func (p *storedKey) unpack(room *Key) *Key {
 	x := p.extras
 	if x == nil {
@@ -153,7 +154,7 @@ func (p *storedKey) unpack(room *Key) *Key {
 	return room
 }
 
-// algorithm does not unpack the key, because every increment of a backup asks for that of each key.
+// algorithm returns the key's algorithm without unpacking the key, because every increment of a backup asks for the algorithm of each key.
 func (p *storedKey) algorithm() string {
 	if p.extras != nil && p.extras.full != nil {
 		return p.extras.full.Algorithm
@@ -172,7 +173,8 @@ func (p *packedVersion) unpack(v *KeyVersion) {
 	}
 }
 
-// record returns the same pointer for as long as anybody holds it, so no caller can tell that it is freed in between. It is nil for nil.
+// record returns the unpacked key, or nil if p is nil. It returns the same pointer for as long as any caller holds
+// that pointer, so callers cannot tell that the key is freed in between.
 func (p *storedKey) record() *Key {
 	switch {
 	case p == nil:

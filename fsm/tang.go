@@ -3,13 +3,13 @@ package fsm
 import "strings"
 
 // Tang marks one of the two keys with which a machine unlocks its disks. Only its networks can change. The protocol has no
-// login, and anyone in the networks can have the key multiply any point, so such a key serves nothing else.
+// login, and anyone in the networks can have the key multiply any point, so such a key is used for nothing else.
 type Tang struct {
-	// Networks are those that get an answer, in CIDR notation. Replicas do not parse them: see CreateToken.check.
+	// Networks lists the networks whose requests are answered, in CIDR notation. Replicas do not parse them: see CreateToken.check.
 	Networks []string `cbor:"1,keyasint,omitempty"`
 }
 
-// The exchange key of a machine is TangKeys + MACHINE. The key that signs its advertisement has TangSigner after that.
+// The exchange key of a machine is named TangKeys + MACHINE. The key that signs its advertisement has the same name followed by TangSigner.
 const (
 	TangKeys   = "tang/"
 	TangSigner = "/advertisement"
@@ -20,7 +20,7 @@ const (
 	maxTangNetworks                            = 16 // every request looks through them
 )
 
-// ServesTang reports whether the action is one that a node does for a client of Tang.
+// ServesTang reports whether a node performs the action for a client of Tang.
 func (a Action) ServesTang() bool { return a == OpTangRecover || a == OpTangAdvertise }
 
 // checkTang refuses a Tang key that no client could reach, or of which somebody could have a copy.
@@ -56,7 +56,7 @@ func (t *Tang) check() error {
 	return nil
 }
 
-// detail is what the lifecycle log says of it.
+// detail returns the networks as the lifecycle log shows them, or "" if t is nil.
 func (t *Tang) detail() string {
 	if t == nil {
 		return ""

@@ -52,7 +52,8 @@ func (c SetTangNetworks) apply(x *execution) error {
 	return nil
 }
 
-// replay only removes networks. Replicas compare them as texts, so a change that both adds and removes holds the key.
+// replay only removes networks. Replicas compare networks as text, so if the change both added and removed
+// networks, the restore puts the key on hold instead.
 func (c SetTangNetworks) replay(r *restore) Taken {
 	within := func(some, all []string) bool {
 		return !slices.ContainsFunc(some, func(network string) bool { return !slices.Contains(all, network) })

@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
-// Term is one fact of a command, for those who are to approve it. Terms are no part of the state.
+// Term is one fact about a command, as shown to its approvers. Terms are not part of the state.
 type Term struct {
 	Name  string
 	Value Value
@@ -22,7 +22,7 @@ type Term struct {
 // may be formatted for people, and a string stays as it is.
 type Value = any
 
-// The values that fields do not have by themselves.
+// These types are the values that are not plain fields of a command.
 type (
 	// Phrase is a sequence of values that are written without separators.
 	Phrase []Value
@@ -34,8 +34,8 @@ type (
 	Lifetime time.Duration
 )
 
-// TermsOf has a term for each field of a command that is set. It reads the struct itself, so no field can be left out, unless the
-// command has a terms method.
+// TermsOf returns a term for each field of a command that is set. It uses reflection, so no field can be left out,
+// unless the command has a terms method.
 func TermsOf(c Command) []Term {
 	if r, is := c.(RecordCertificate); is && r.Certificate.NotBefore == 0 { // see requested; backdating is no part of its life
 		r.Certificate.NotAfter = r.Certificate.NotAfter.Add(-warrant.Backdate)
@@ -81,7 +81,7 @@ func appendTerms(all []Term, name string, v reflect.Value) []Term {
 	return all
 }
 
-// wholeValue returns the value of a field that makes a single term.
+// wholeValue returns the value of a field, and reports whether the field is shown as a single term rather than split into its parts.
 func wholeValue(v reflect.Value) (Value, bool) {
 	switch value := v.Interface().(type) {
 	case Time:
@@ -102,7 +102,7 @@ func fieldWord(f reflect.StructField) string {
 	return strings.ToLower(wordBegins.ReplaceAllString(f.Name, "${1}_${2}"))
 }
 
-// Words prints each term of a command as "name: value". The API returns these lines, so they keep their bytes.
+// Words formats each term of a command as "name: value". The API returns these lines, so their text must not change.
 func Words(c Command) (all []string) {
 	for _, t := range TermsOf(c) {
 		all = append(all, t.Name+": "+Word(t.Value))

@@ -5,10 +5,10 @@ import (
 	"iter"
 )
 
-// A cluster that has lost its latest entries does not know how much of a usage limit was spent in them. It presumes that all of it was,
-// until the limit's period ends or an administrator releases the limit.
+// A cluster that has lost its latest entries does not know how much of a usage limit they spent. It presumes that
+// they spent the whole limit, until the limit's period ends or an administrator releases the limit.
 
-// presume adds the rest of a limit to what is spent, if its window began before the loss.
+// presume adds the unspent part of a limit to both spent and presumed, if the limit's window began before the loss.
 func (l Ledger) presume(k *Key, u *Use, limit UseLimit, window Time, spent, presumed *Amount) {
 	if lost := l.state.cluster.Unaccounted; k.CreatedAt.Before(lost) && window.Before(lost) && u.Released.Before(lost) {
 		rest := limit.minus(*spent)
@@ -16,8 +16,8 @@ func (l Ledger) presume(k *Key, u *Use, limit UseLimit, window Time, spent, pres
 	}
 }
 
-// usesOf is the record that a command changes. A restore that replays the command stores no presumption, because below presumedLevel it
-// could not be taken back.
+// usesOf returns the record of uses that a command changes. When a restore replays the command, the record
+// includes no presumed amount, because below presumedLevel a stored presumption could not be undone.
 func (x *execution) usesOf(k *Key) Use { return x.state.Ledger().rolled(k, !x.alone) }
 
 // reachedBy reports whether nothing is left of the limit.
@@ -35,7 +35,7 @@ func (l Ledger) Unaccounted(k *Key) bool {
 		u.Class.Presumed != (Amount{}) && l.classLimit(k).reachedBy(u.Class.Spent)
 }
 
-// AllUnaccounted yields the names of those keys in order. It looks at every key.
+// AllUnaccounted yields, in order, the names of the keys that are Unaccounted. It scans every key.
 func (l Ledger) AllUnaccounted() iter.Seq[KeyName] {
 	return func(yield func(KeyName) bool) {
 		l.state.scanKeys(func(name KeyName, k *Key) bool { return !l.Unaccounted(k) || yield(name) })
@@ -58,7 +58,7 @@ func (c ReleaseKeys) unaccounted(s *State) (names []KeyName) {
 	return names
 }
 
-// releaseLimits takes the presumption back. What is known to be spent still counts.
+// releaseLimits removes the presumed amounts from the selected keys' limits. Amounts that are known to be spent still count.
 func (c ReleaseKeys) releaseLimits(x *execution) error {
 	subject, id, detail := clusterSubject, "", ""
 	switch {

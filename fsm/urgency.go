@@ -8,8 +8,8 @@ const (
 	Administrative Urgency = iota
 	// Routine changes come with the daily traffic (payments, certificates and logins), and cause at most one increment an hour.
 	Routine
-	// Incidental changes cause no increment. The next one has them all the same. They are uses, steps towards a change
-	// that has an event of its own, and the running of the nodes, which a restore replaces.
+	// Incidental changes cause no increment, although the next increment includes them. They are uses, steps towards a
+	// change that has its own event, and the operation of the nodes, which a restore replaces.
 	Incidental
 )
 
@@ -24,8 +24,8 @@ func (a Action) Urgency() Urgency {
 	return Administrative
 }
 
-// Urgency is that of the event's action, except that a holder's renewal of their own client certificate is routine. That event
-// is frozen, and names the holder only in its detail.
+// Urgency returns the urgency of the event's action, except that a holder's renewal of their own client
+// certificate is routine. The form of that event is frozen, and it names the holder only in its detail.
 func (e Event) Urgency() Urgency {
 	if e.Action == "certificate.issue" && e.heldBy(e.Actor) {
 		return Routine
@@ -34,7 +34,7 @@ func (e Event) Urgency() Urgency {
 }
 
 // Confirmed counts the devices whose first code was accepted. That code completes an enrolment, which is an
-// administrative change, but its event is that of any login.
+// administrative change, but it emits the same event as any login.
 func (fs Factors) Confirmed() (n int) {
 	fs.state.factors.Scan(func(_ Actor, f *Factor) bool {
 		if f.Step != 0 {

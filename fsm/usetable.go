@@ -6,7 +6,7 @@ import "reflect"
 // Such a record is kept as a briefUse, in a quarter of the memory and without a pointer for the garbage collector to follow.
 type useTable struct {
 	all sorted[KeyID, briefUse] // zero where the record is in full
-	// full has every record with a limit or a block. Each use of a key looks for those, so it helps that this tree is small.
+	// full has every record with a limit or a block. Each use of a key looks for such a record, so it helps that this tree is small.
 	full sorted[KeyID, *Use]
 }
 
@@ -16,14 +16,15 @@ type briefUse struct {
 	version    Version
 }
 
-// expand writes the record into u, and reuses the room of its versions.
+// expand writes the full record into u, and reuses the array of u.Versions.
 func (b briefUse) expand(u *Use, of KeyID) *Use {
 	v := VersionUse{Version: b.version, LastUsed: b.lastUsed, Protected: UseAccount{Spent: Amount{Operations: uint64(b.operations)}}}
 	*u = Use{Key: of, Versions: append(u.Versions[:0], v)}
 	return u
 }
 
-// brief is zero if the record has anything that a briefUse would lose. That includes an empty list, which the digest tells from none.
+// brief returns the record as a briefUse, or zero if that would lose anything. Even an empty list counts, because
+// the digest distinguishes it from nil.
 func (u *Use) brief() briefUse {
 	if len(u.Versions) != 1 {
 		return briefUse{}
@@ -44,7 +45,7 @@ func (t useTable) get(id KeyID) *Use {
 	return t.limiting(id)
 }
 
-// limiting is a faster get, which may also return nil for a record that has neither a limit nor a block.
+// limiting is a faster get for callers that need only limits and blocks. It may return nil for a record that has neither.
 func (t useTable) limiting(id KeyID) *Use {
 	u, _ := t.full.Get(id)
 	return u
@@ -66,7 +67,7 @@ func (t useTable) delete(id KeyID) {
 	t.full.Delete(id)
 }
 
-// scan yields the records in full. A record is valid only until the next.
+// scan yields every record in its full form. A record is valid only until the next record is yielded.
 func (t useTable) scan(yield func(*Use) bool) {
 	var row Use
 	t.all.Scan(func(id KeyID, b briefUse) bool {

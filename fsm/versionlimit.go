@@ -3,7 +3,7 @@ package fsm
 import "time"
 
 const (
-	// manyVersions is the least number from which a key that rotates every MinPeriod reaches MaxVersions within 31 days.
+	// manyVersions is the smallest number of versions from which a key that rotates every MinPeriod reaches MaxVersions within 31 days.
 	manyVersions = MaxVersions - int(31*day/MinPeriod)
 	// paceVersions is how many rotations show the pace of a key that is rotated by its uses, or by a job.
 	paceVersions = 100
@@ -28,7 +28,7 @@ func (s Schedule) VersionsRunOut(k *Key, now Time) Time {
 	}
 	latest := k.Versions[n-1].CreatedAt
 	if n > paceVersions {
-		// A key that has missed two such rotations has lost that pace, unless the limit has stopped it.
+		// If the key has missed two rotations at this pace, the pace no longer applies, unless MaxVersions is what stopped the key.
 		pace := latest.Sub(k.Versions[n-1-paceVersions].CreatedAt) / paceVersions
 		if n >= MaxVersions || now.Sub(latest) <= max(2*pace, day) {
 			shorten(max(pace, time.Second))
