@@ -9,9 +9,9 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// Batch lets the uses of one request share their records and their deciding checks. Each use is still authorised and charged before the
-// HSM is called. But where the request's context has a Batch under BatchKey, the result of Use must be kept back until Release has
-// decided about it. The zero Batch is ready, and it is for one goroutine.
+// Batch lets the uses of one request share their usage records and their deciding checks. Each use is still authorised and
+// charged before the HSM is called. But if the request's context has a Batch under BatchKey, the caller must keep back the
+// result of Use until Release has decided about it. The zero Batch is ready for use. A Batch is not safe for concurrent use.
 type Batch struct {
 	// Item is the caller's number for the uses that follow.
 	Item int
@@ -19,7 +19,8 @@ type Batch struct {
 	groups []*group
 	found  map[groupKey]*group
 
-	// last is the group of the latest use, while the next may rely on its first check. key is its working copy, once one was needed.
+	// last is the group of the latest use, for as long as the next use may rely on that group's first check. key is
+	// the working copy of its key, which is opened when first needed.
 	last       *group
 	key        Key
 	releaseKey func()
@@ -60,10 +61,11 @@ func (in *group) add(item int, bytes uint64) {
 	in.items = append(in.items, span{item, 1})
 }
 
-// errApart: a grant now looks at each use by itself, so a decision about one says nothing of the others.
+// errApart means that a conditional grant now applies, so a decision about one use says nothing about the other uses.
 var errApart = errors.New("the uses of the batch must be decided one by one")
 
-// hold keeps a use for Batch.Release, unless the request has no Batch or the use is unlike any other.
+// hold keeps a use for Batch.Release, and reports whether it did. It does not if the request has no Batch, or if
+// the use cannot share a decision and a record with other uses.
 func (g *Guard) hold(ctx context.Context, req *Request, first verdict, c charge, used error) bool {
 	b, _ := ctx.Value(BatchKey).(*Batch)
 	if b == nil || !first.remembered || first.sel.approval || first.sel.exception || !g.cfg.Uses.Counts() {
@@ -90,8 +92,8 @@ func (g *Guard) hold(ctx context.Context, req *Request, first verdict, c charge,
 	return true
 }
 
-// repeat is Use for a request that asks what the batch's last one did, of the same state. It needs no first check of its own, and no
-// visit to the cache. If it is not done, nothing has been charged or computed.
+// repeat is a fast path of Use for a request that asks the same question of the same state as the batch's last
+// use. It skips the first check and the cache. If done is false, nothing has been charged and there is no result.
 func (g *Guard) repeat(ctx context.Context, b *Batch, req *Request, use func(context.Context, Key, Selected) error) (done bool, _ error) {
 	first := b.last.first
 	if first.state != g.cfg.State() || !first.answers(req.question()) || first.accounts.forgotten() || first.forwarded() {
@@ -129,11 +131,11 @@ func (g *Guard) repeat(ctx context.Context, b *Batch, req *Request, use func(con
 	}
 	again := *req
 	again.Version = first.sel.Version.Version
-	g.hold(ctx, &again, first, c, used) // it holds all but an error that shows nothing of the key
+	g.hold(ctx, &again, first, c, used) // declines only an error that reveals nothing about the key
 	return true, used
 }
 
-// Pause makes the next use pass a first check of its own. Call it now and then, so that a long batch stops when the lease has run out.
+// Pause makes the next use pass its own first check. Call it regularly, so that a long batch stops when the lease has run out.
 func (b *Batch) Pause() {
 	if b.key != nil {
 		b.releaseKey()
@@ -141,8 +143,8 @@ func (b *Batch) Pause() {
 	b.last, b.key, b.releaseKey = nil, nil, nil
 }
 
-// Release records the uses that were held, and makes their deciding checks. It returns the items whose results must not leave, in
-// order. They are recorded as withheld; run each again without a Batch to learn why, or to get a result that may leave.
+// Release records the uses that were held, and makes their deciding checks. It returns, in order, the items whose results must not leave
+// the node. Those items are recorded as withheld. Run each of them again without a Batch to learn why, or to get a result that may leave.
 func (b *Batch) Release(ctx context.Context) (withheld []int) {
 	b.Pause()
 	groups := b.groups
@@ -163,7 +165,8 @@ func (b *Batch) Release(ctx context.Context) (withheld []int) {
 	return slices.Compact(withheld)
 }
 
-// outgrown holds a result back if what allows it now is not what it was made under.
+// outgrown returns an error if a result must be withheld because the deciding check has conditions or approvals
+// that the result was not made under.
 func (r *Request) outgrown(sel *Selected) error {
 	if r.count > 1 && sel.conditional {
 		return errApart

@@ -8,7 +8,8 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 )
 
-// SignVerified signs with a key that Use has lent, and verifies the signature with the catalog's public key. hsm.ErrIntegrity.
+// SignVerified signs with a key that Use has lent, and verifies the signature with the catalog's public key. If
+// the signature does not verify, the error is an hsm.ErrIntegrity.
 func SignVerified(ctx context.Context, k Key, sel Selected, in hsm.SignInput) ([]byte, error) {
 	return SignForWallet(ctx, k, sel, hsm.WalletInput{Plain: in})
 }

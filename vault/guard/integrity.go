@@ -17,7 +17,7 @@ import (
 const (
 	// maxDamaged bounds the versions that a node remembers as damaged. The alert names only a few.
 	maxDamaged = 1000
-	// faultShown is how long a failed check is reported. Clients move to another node, so nobody else notices it.
+	// faultShown is how long a failed check is reported. Clients move to another node, so the failure would otherwise go unnoticed.
 	faultShown = 24 * time.Hour
 	// faultsLoggedEvery keeps a damaged master, which fails most calls, from filling the log.
 	faultsLoggedEvery = time.Second
@@ -25,7 +25,7 @@ const (
 	helpFault, helpDamaged = "conclave help integrity-failed", "conclave help key-damaged"
 )
 
-// integrity holds what this process's checks have found. Nothing in it changes what the node does.
+// integrity holds what this process's integrity checks have found. It is only reported, and does not change what the node does.
 type integrity struct {
 	mu       sync.Mutex
 	damaged  map[id]bool // stored versions whose last opening failed
@@ -126,7 +126,7 @@ func (g *Guard) reportOpening(sel Selected, err error) error {
 	return err
 }
 
-// setDamaged reports whether it has added the version.
+// setDamaged marks a version as damaged or intact, and reports whether it is newly marked as damaged.
 func (g *Guard) setDamaged(i id, damaged bool) (added bool) {
 	found := &g.integrity
 	found.mu.Lock()
@@ -154,8 +154,8 @@ func (g *Guard) reportRewrap(w hsm.WrappedKey, err error) error {
 	return err
 }
 
-// ProveNew calls wrap, which generates or imports a key in this node's token, and returns that key once it has opened there.
-// Every new key passes here before it is stored. The trial is no use of the key: it is neither recorded nor charged.
+// ProveNew calls wrap, which generates or imports a key in this node's token, and returns that key after checking that the token can open
+// it. Every new key passes here before it is stored. The check does not count as a use of the key: it is neither recorded nor charged.
 func (g *Guard) ProveNew(ctx context.Context, name fsm.KeyName, wrap func() (hsm.WrappedKey, error)) (hsm.WrappedKey, error) {
 	w, err := wrap()
 	if err == nil {

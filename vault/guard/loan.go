@@ -9,8 +9,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// loan counts the first encryptions that a version makes on credit (fsm.GCMCredit). In a large catalog most versions never make more,
-// so they need neither an account nor a block. When an account is opened, it takes over the count and the loan is closed.
+// loan counts the first encryptions that a version makes on credit (fsm.GCMCredit). In a large catalog most versions never exceed that
+// credit, so they need neither an account nor a block. When an account is opened, it takes over the count and the loan is closed.
 type loan struct {
 	owed         atomic.Int32 // encryptions that the cluster has not been told of, or loanClosed
 	before, idle int32        // what was owed at the last sweep, and for how many sweeps; under the ledger's lock
@@ -20,7 +20,7 @@ const loanClosed = -1
 
 func (n *loan) closed() bool { return n.owed.Load() == loanClosed }
 
-// close returns a block of credit that has spent what was owed, or nil if nothing was.
+// close closes the loan. It returns a block of credit in which the owed encryptions count as spent, or nil if nothing was owed.
 func (n *loan) close() *block {
 	owed := n.owed.Swap(loanClosed)
 	if owed <= 0 {
@@ -51,7 +51,8 @@ func (n *loan) idled() bool {
 	return n.idle >= idleBoundSweeps
 }
 
-// borrow charges one encryption to its version's loan. If that is not possible, it returns the account that must be used from now on.
+// borrow charges one encryption to its version's loan and returns nil. If that is not possible, it returns the
+// account that must be used from now on.
 func (g *Guard) borrow(v verdict) *account {
 	id, n := accountID{v.sel.Key.ID, v.sel.Version.Version}, &v.accounts.tally.loan
 	for owed := n.owed.Load(); owed != loanClosed && owed < creditUnreserved; owed = n.owed.Load() {

@@ -9,8 +9,8 @@ import (
 // This file collects what a node's calls say about a version being needed. See "Evidence that a version is needed" in
 // vault/DESIGN.md.
 
-// noteUse adds a result to its version's tally. The call chose its version in the record chosen, and sel is the deciding check's.
-// A use that speaks against the version being finished is reported by the next sweep.
+// noteUse adds a successful use to its version's tally. chosen is the key record in which the call chose its version, and sel
+// is the selection of the deciding check. The next sweep reports a use that is evidence against the version being finished.
 func (t *tally) noteUse(s *fsm.State, op fsm.Action, who fsm.Actor, chosen *fsm.Key, sel *Selected, at fsm.Time) {
 	k, v := sel.Key, sel.Version
 	newest := int(v.Version) == len(k.Versions)
@@ -18,7 +18,7 @@ func (t *tally) noteUse(s *fsm.State, op fsm.Action, who fsm.Actor, chosen *fsm.
 		t.note(int64(at))
 		return
 	}
-	// A use that follows a statement or a replacement is dated after it, even if this node's clock is slow.
+	// A use that follows a sign-off or a replacement is dated after that event, even if this node's clock is slow.
 	stated := v.SignedOff() || (v.SignOff != nil && v.SignOff.WithdrawnFor == fsm.BecauseSearched)
 	if stated {
 		at = max(at, v.SignOff.At+1)
@@ -45,7 +45,7 @@ func (t *tally) noteUse(s *fsm.State, op fsm.Action, who fsm.Actor, chosen *fsm.
 	}
 }
 
-// isWrite reports whether an operation protects new data. An issuer's old versions sign revocation data, which is none.
+// isWrite reports whether an operation protects new data. An issuer's old versions sign revocation data, which does not count as new data.
 func isWrite(s *fsm.State, op fsm.Action, k *fsm.Key) bool { return s.Originates(op) && k.Issues == "" }
 
 // calledBy remembers the latest caller. It stores a copy, because a pointer into a decision would keep the key's record in memory.
@@ -62,7 +62,7 @@ func (t *tally) caller() fsm.Actor {
 	return ""
 }
 
-// followsRewrap reports whether the tally has a write that would make ranges skip the version again.
+// followsRewrap reports whether the tally has a write that would make the sign-off of a range skip the version again.
 func (t *tally) followsRewrap(s *fsm.State, id accountID) bool {
 	if t.wrote.Load() == 0 {
 		return false
@@ -71,23 +71,23 @@ func (t *tally) followsRewrap(s *fsm.State, id accountID) bool {
 	return told.LastRewrap.After(told.LateWrite)
 }
 
-// notePublic adds an operation with a public key to the ledger if it shows a need for the version. An encryption does, because
-// only the private key opens its result. A verification does not, because it outlives the private key.
+// notePublic adds an operation with a public key to the ledger if it shows that the version is needed. An encryption does, because only the
+// private key opens its result. A verification does not, because it still works after the private key is destroyed.
 func (g *Guard) notePublic(op fsm.Action, who fsm.Actor, sel Selected) {
 	if s := g.cfg.State(); s.FeatureLevel() >= fsm.FinishedLevel && s.Originates(op) {
 		g.ledger.of(s, op, sel).tally.noteUse(s, op, who, sel.Key, &sel, fsm.TimeOf(g.cfg.Uses.Now()))
 	}
 }
 
-// remember takes a use from before a restart. The guard is not in use yet.
+// remember adds a use from before a restart to the ledger. It takes no lock, because the guard is not in use yet.
 func (l *ledger) remember(use usage.LastUse) {
 	id := accountID{fsm.KeyID(use.Of.KeyID), fsm.Version(use.Of.Version)}
 	l.tallyOf(id).note(use.Time.UnixMilli())
 	l.recovered[id] = append(l.recovered[id], use)
 }
 
-// weighRecovered adds to a tally what its uses from before a restart show, once the state is as new as they are. Until then it
-// may lack the version's replacement. The ledger's mu is held.
+// weighRecovered adds the evidence of a version's uses from before a restart to its tally. It keeps those uses until the state
+// is as new as they are, because an older state may lack the version's replacement. The caller must hold l.mu.
 func (l *ledger) weighRecovered(s *fsm.State, id accountID, t *tally) {
 	uses := l.recovered[id]
 	if len(uses) == 0 {
@@ -119,19 +119,20 @@ func (l *ledger) weighRecovered(s *fsm.State, id accountID, t *tally) {
 		}
 	}
 	if fsm.TimeOf(latest.Time).After(told.LastUsed) {
-		if t.caller() == "" { // or this process has had a later one
+		if t.caller() == "" { // otherwise this process has seen a later caller
 			t.calledBy(fsm.Actor(latest.Principal))
 		}
 		t.urgent.Store(true)
 	}
 }
 
-// unreportedLateWrite reports whether a write in the usage log came after its version's replacement, and the cluster lacks it.
+// unreportedLateWrite reports whether a write in the usage log came after its version's replacement, and the cluster does not know of it.
 func unreportedLateWrite(s *fsm.State, k *fsm.Key, told fsm.VersionUse, write usage.LastUse) bool {
 	n, at := fsm.Version(write.Of.Version), fsm.TimeOf(write.Time)
 	replaced := k.ReplacedAt(n)
 	if at.After(told.LastUsed) {
-		// The index decides for a slow clock. Unless it is a coming version, the next one has replaced this one by its last change.
+		// If the clock was slow, the log index decides. Unless the next version is still waiting to be activated, it had
+		// replaced version n by the index of its last change.
 		next := k.VersionRecord(n + 1)
 		return at.After(replaced) || (!next.ActivatedAt.IsZero() && write.Index >= next.ChangedIndex)
 	}

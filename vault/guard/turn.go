@@ -5,11 +5,11 @@ import (
 	"sync"
 )
 
-// turn is a lock whose waiters are served in order, and can give up. A channel does that, but takes as much memory as the rest of an
-// account, and there is an account for every key in use. So the channel is only made for the first waiter.
+// turn is a lock whose waiters are served in order, and can give up. A channel does that, but takes as much memory as the rest
+// of an account, and there is an account for every key in use. So the channel is made only when the first waiter arrives.
 type turn struct {
 	mu    sync.Mutex
-	held  bool          // until there is a queue
+	held  bool          // used only while queue is nil
 	queue chan struct{} // full while the turn is held
 }
 

@@ -10,8 +10,9 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-// EncryptUnborn encrypts with a key that was just generated and is not in the catalog yet, so that one log entry can carry both the key
-// and what it protects. Such a key has no state or rights to check, and every other key is refused.
+// EncryptUnborn encrypts with a key that was just generated and is not in the catalog yet, so that one log entry
+// can carry both the key and what it protects. Such a key has no state or rights to check. A key that is in the
+// catalog is refused, because this would bypass its checks.
 func (g *Guard) EncryptUnborn(ctx context.Context, name fsm.KeyName, id fsm.KeyID, algorithm string, m fsm.Material,
 	plaintext, aad []byte,
 ) ([]byte, error) {
@@ -37,7 +38,8 @@ func (g *Guard) EncryptUnborn(ctx context.Context, name fsm.KeyName, id fsm.KeyI
 	return sealed, nil
 }
 
-// checkDecrypts opens a ciphertext that will be the only copy of a client's key. A device does not check its own ciphertexts.
+// checkDecrypts verifies that a ciphertext decrypts to its plaintext, because it will be the only copy of a
+// client's key. A device does not check its own ciphertexts.
 func checkDecrypts(ctx context.Context, key Key, sealed, plaintext, aad []byte) error {
 	decrypt := key.Decrypt
 	if len(sealed) == hsm.LongNonceSize+len(plaintext)+hsm.TagSize { // the device has chosen its own nonce

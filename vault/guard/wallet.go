@@ -8,11 +8,11 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// ErrRulesChanged: a wallet has other rules than those that allowed the signature. The request must be decided again.
+// ErrRulesChanged means that a wallet's rules have changed since they allowed the signature. The request must be decided again.
 var ErrRulesChanged = errors.New("the wallet's rules have changed: try again")
 
-// outdated keeps a signature in the node once other rules are in force. A tightening is then acknowledged like a revocation: after it,
-// no signature leaves that only the old rules allowed, even if it was committed before.
+// outdated withholds a wallet's signature if the wallet's rules have changed since they allowed it. A tightening thus works like a
+// revocation: after it is acknowledged, no signature leaves that only the old rules allowed, even if the signature was committed before.
 func (r Request) outdated(s *fsm.State) error {
 	if r.Rules == 0 {
 		return nil
@@ -23,12 +23,12 @@ func (r Request) outdated(s *fsm.State) error {
 	return nil
 }
 
-// RecordRefusal puts a use into the usage log that a wallet's rules have refused before the guard was asked.
+// RecordRefusal writes to the usage log a use that a wallet's rules refused before the guard was asked.
 func (g *Guard) RecordRefusal(ctx context.Context, req Request, why error) {
 	g.refused(ctx, req, byRules{why})
 }
 
-// byRules is a refusal that the guard records, in its own words.
+// byRules wraps a refusal by a wallet's rules, so that the guard records it as an ErrKeyState with its original text.
 type byRules struct{ error }
 
 func (byRules) Is(target error) bool { return target == ErrKeyState }
