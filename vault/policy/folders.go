@@ -12,7 +12,7 @@ import (
 // OwnFolder is where the KMIP objects of an identity go unless its grants name another path.
 func OwnFolder(who fsm.Actor) fsm.Scope { return fsm.Scope("kmip/" + who.Name()) }
 
-// ClientActions returns the actions of which a grant makes its path a folder of a KMIP client.
+// ClientActions returns the actions that define a KMIP client's folders: a grant of any of them makes its path such a folder.
 func ClientActions() []fsm.Action {
 	return []fsm.Action{fsm.OpFetch, fsm.OpObjectEncrypt, fsm.OpObjectDecrypt, fsm.ActionCreateObject}
 }
@@ -22,14 +22,14 @@ func Folders(s *fsm.State, p Principal, actions ...fsm.Action) []fsm.Scope {
 	return slices.Concat(RankedFolders(s, p, actions...)...)
 }
 
-// RankedFolders lists the paths on which grants give a caller one of some actions, because KMIP requests name no folder. Folders
-// of equal rank share a list, and the caller's own come first. A caller whose rights name no path, such as an administrator,
-// has OwnFolder, so the result is never empty. The caller may still be denied the actions there: ask Authorize.
+// RankedFolders lists the paths on which grants give a caller any of the actions, because KMIP requests name no folder. Folders of equal
+// rank share a list, and the caller's own folders come first. A caller whose rights name no path, such as an administrator, gets OwnFolder,
+// so the result is never empty. The caller may still be denied the actions there: ask Authorize.
 func RankedFolders(s *fsm.State, p Principal, actions ...fsm.Action) [][]fsm.Scope {
 	return groupFolders(clientOf(s, p).ranks(actions), folderRank.compare)
 }
 
-// groupFolders sorts folders, and puts those that compare as equal into one list.
+// groupFolders sorts folders by rank, and puts folders of equal rank into one list.
 func groupFolders(ranks map[fsm.Scope]folderRank, compare func(a, b folderRank) int) (ranked [][]fsm.Scope) {
 	folders := slices.SortedFunc(maps.Keys(ranks), func(a, b fsm.Scope) int {
 		return cmp.Or(compare(ranks[a], ranks[b]), cmp.Compare(a, b))
@@ -91,7 +91,8 @@ func (c kmipClient) gives(g *fsm.Grant, actions ...fsm.Action) bool {
 	return !g.Deny && slices.ContainsFunc(actions, func(a fsm.Action) bool { return g.Covers(a.Deed(), c.role) })
 }
 
-// seniority puts OwnFolder and the grants of administrators first, and then other grantors in the order in which they came.
+// seniority ranks a grant, lowest first. Grants on OwnFolder and grants by administrators come first. Other
+// grantors follow in the order of their oldest grant to this client.
 func (c kmipClient) seniority(g *fsm.Grant) uint64 {
 	switch {
 	case !c.gives(g, ClientActions()...):

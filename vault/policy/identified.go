@@ -6,8 +6,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// Identified remembers the callers that Identify has accepted, until the next log entry. It is for the states of one node.
-// The zero value is ready, and safe for concurrent use.
+// Identified caches the callers that Identify has accepted, until the next log entry. Use it only with the states
+// of one node. The zero value is ready for use, and safe for concurrent use.
 type Identified struct {
 	slots [1 << 8]atomic.Pointer[identification] // by a byte of the credential's hash; a collision only costs a lookup
 }
@@ -17,7 +17,7 @@ type identification struct {
 	index uint64
 }
 
-// Identify returns what the function Identify does.
+// Identify returns the same result as the function Identify, from the cache if possible.
 func (i *Identified) Identify(s *fsm.State, p Principal) error {
 	slot := &i.slots[p.Key[0]]
 	p.Call = Call{}

@@ -8,9 +8,9 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// ImportedObjects lists the KMIP objects that an imported identifier can mean to a caller: those that the caller may see
-// in the folders of the most senior grantor to have any. Such an identifier is unique only within a folder. All of that
-// grantor's folders count alike, because a client that was moved may mean the object in its former folder.
+// ImportedObjects lists the KMIP objects that an imported identifier can refer to for a caller. Such an identifier is unique only within a
+// folder, so the result is the matching objects that the caller may see in the folders of the most senior grantor whose folders have any.
+// All of that grantor's folders count alike, because a client that was moved may mean the object in its former folder.
 func ImportedObjects(s *fsm.State, p Principal, identifier string) (found []*fsm.Key) {
 	if identifier == "" || strings.Contains(identifier, "/") {
 		return nil

@@ -9,9 +9,9 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
-// Renewer returns the principal in whose name a CA with a standing order is renewed, and the parent's chain, or what prevents
-// the renewal. Any valid credential of the owner counts, so the order outlives the one with which it was given. The call has
-// no address: a grant for certain networks does not allow it, and a deny for any network forbids it.
+// Renewer returns the principal in whose name a CA with a standing order is renewed, and the parent's chain, or an error that says what
+// prevents the renewal. Any valid credential of the owner counts, so the order outlives the credential with which it was given. The call
+// has no network address, so a grant for certain networks does not allow it, and a deny for any network forbids it.
 func Renewer(s *fsm.State, k *fsm.Key, now fsm.Time) (Principal, fsm.Chain, error) {
 	chain, err := s.Issuers().RenewalParent(k, now)
 	if err == nil {
@@ -38,7 +38,7 @@ func Renewer(s *fsm.State, k *fsm.Key, now fsm.Time) (Principal, fsm.Chain, erro
 	return Principal{}, chain, fmt.Errorf("the order's owner, %s, may not %s", fsm.WhoOf(order.Owner), lacks)
 }
 
-// Successor returns the chain of a CA's version that publishes its CRL, and is the next to take over by itself.
+// Successor returns the chain of the CA's waiting version, which already publishes its CRL and will take over automatically.
 func Successor(s *fsm.State, k *fsm.Key) (fsm.Chain, bool) {
 	signing, _ := s.Issuers().Signing(k.Name)
 	for _, c := range slices.Backward(s.Issuers().Of(k.Name).Chains) {
@@ -63,7 +63,7 @@ func SwitchObstacle(s *fsm.State, k *fsm.Key, next fsm.Chain) string {
 	return ""
 }
 
-// Blocked is a CA's next renewal or switch, which cannot happen by itself.
+// Blocked describes a CA's next renewal or switch when it cannot happen automatically.
 type Blocked struct {
 	At       fsm.Time // when it is due
 	Near     bool     // it needs attention now

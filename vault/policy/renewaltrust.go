@@ -19,7 +19,7 @@ func publicKeys(certificates [][]byte) (all []fsm.Fingerprint) {
 	return all
 }
 
-// lockedOut returns the trust rules and providers that name a CA of the present chain, and none of the next.
+// lockedOut returns the trust rules and providers that name a CA of the present chain, but no CA of the next chain.
 func lockedOut(s *fsm.State, present, next fsm.Chain) (all []fsm.ForeignAuthority) {
 	rules := s.Foreign().Authorities()
 	if len(rules) == 0 {
@@ -47,12 +47,12 @@ func (e lockoutError) Error() string {
 	return "the trust rule " + e.rule.Name + " names an intermediate CA and not its root, so it would refuse the clients of the next version"
 }
 
-// wayOn changes the rule before the CA changes, so that no login fails.
+// wayOn returns the advice to change the rule before the CA changes, so that no login fails.
 func (e lockoutError) wayOn() string {
 	return "add the root, or the next version's certificate, to its --ca file first; see: conclave help ca-logins"
 }
 
-// checkLockout returns the obstacle for a CA whose next chain has these certificates, or nil.
+// checkLockout returns a lockoutError if a trust rule or provider would stop trusting the CA once it switches to the next chain.
 func checkLockout(s *fsm.State, name fsm.KeyName, next fsm.Chain) error {
 	present, _ := s.Issuers().Signing(name)
 	if rules := lockedOut(s, present, next); len(rules) > 0 {
@@ -61,7 +61,7 @@ func checkLockout(s *fsm.State, name fsm.KeyName, next fsm.Chain) error {
 	return nil
 }
 
-// Lockouts warns of the rules that still name only an earlier version of a CA, although another one issues.
+// Lockouts returns a warning for each rule that trusts only an earlier version of a CA, although a later version now issues.
 func Lockouts(s *fsm.State, k *fsm.Key, now fsm.Time) (warnings []string) {
 	signing, _ := s.Issuers().Signing(k.Name)
 	for _, earlier := range s.Issuers().Of(k.Name).Chains {

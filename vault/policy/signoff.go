@@ -25,8 +25,8 @@ func (q Question) DecidingRight(s *fsm.State) *fsm.Deed {
 	return q.Deed
 }
 
-// SignOffGrant returns the id of a grant that gives the caller sign-off on a key, or "". It prefers one that leaves no approval
-// to ask for.
+// SignOffGrant returns the id of a grant that gives the caller sign-off on a key, or "". It prefers a grant with
+// which no further approval is needed.
 func SignOffGrant(s *fsm.State, p Principal, k *fsm.Key) string {
 	if k == nil {
 		return ""
@@ -43,7 +43,8 @@ func SignOffGrant(s *fsm.State, p Principal, k *fsm.Key) string {
 	return id
 }
 
-// ReliesOnSignOff reports whether a grant of sign-off spares the caller the right or the approvals to destroy a key.
+// ReliesOnSignOff reports whether the caller has a grant of sign-off on a key, and without it would lack the right
+// to destroy the key or would need approvals.
 func ReliesOnSignOff(s *fsm.State, p Principal, k *fsm.Key) bool {
 	if SignOffGrant(s, p, k) == "" {
 		return false

@@ -6,8 +6,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// UnknownGroups is the Question.Groups of a session whose token lacked the groups claim. Every deny rule for a group of the
-// provider applies to it, and no grant for one. No group can have this name.
+// UnknownGroups is the Question.Groups of a session whose token lacked the groups claim. Every deny rule for a
+// group of the provider applies to such a session, and no grant for a group does. No group can have this name.
 const UnknownGroups Names = "\x00unknown"
 
 // GroupsIn returns the groups by which a caller is judged. It reads the session's record, because a Principal may have been
