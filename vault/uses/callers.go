@@ -31,7 +31,7 @@ func (r UseRecord) Of(key fsm.KeyID, v fsm.Version) VersionUse {
 	return r.versions[usage.Version{KeyID: string(key), Version: uint32(v)}]
 }
 
-// VersionUse says who got results from a version. Refusals, withheld results and inputs that did not verify are not among them.
+// VersionUse says who got results from a version. It does not count refusals, withheld results or inputs that did not verify.
 type VersionUse struct {
 	Callers  []Caller    // the latest first
 	Overflow usage.Tally // the uses by callers beyond usage.MaxLines
@@ -63,7 +63,7 @@ type UseGap struct {
 	ledger ledgerEvidence // only in the gaps of one version
 }
 
-// Reason describes the gap. "It" is the node.
+// Reason describes the gap for people. In the text, "it" refers to the node.
 func (g UseGap) Reason() string {
 	to := g.To.UTC().Format(time.RFC3339)
 	during := "before " + to
@@ -98,7 +98,7 @@ func (g UseGap) Reason() string {
 	return fmt.Sprintf("uses %s may be missing (%s)", during, g.Cause)
 }
 
-// unanswered is the gap in an answer that lists only nodes. A node that a restore removed therefore names the restore.
+// unanswered converts the gap for an answer that can list only nodes. If a restore removed the node, the error names the restore.
 func (g UseGap) unanswered(restored fsm.Time) Unanswered {
 	if g.Cause == usage.GapRemoved && g.To.Equal(restored.Time()) {
 		return Unanswered{g.Node, errors.New("the cluster was restored or recovered: " + g.Reason())}
@@ -106,10 +106,10 @@ func (g UseGap) unanswered(restored fsm.Time) Unanswered {
 	return Unanswered{g.Node, errors.New(g.Reason())}
 }
 
-// Callers asks all nodes who has used the versions of some keys. It leaves out the callers and gaps that ended before since.
-// It authorises nobody. It does not fail either: a node that does not answer is a gap.
+// Callers asks all nodes who has used the versions of the given keys. It leaves out the callers and gaps that ended before
+// since. It does not check anyone's rights. It never fails: a node that does not answer is reported as a gap.
 func (u *Evidence) Callers(ctx context.Context, keys []fsm.KeyID, since time.Time) UseRecord {
-	var q usage.Lookup // of all times, or a caller's count would lack its earlier nodes and addresses
+	var q usage.Lookup // no time limit, or a caller's count would lack its earlier nodes and addresses
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(keys))) {
 		q.KeyIDs = append(q.KeyIDs, string(id))
 	}
@@ -185,7 +185,7 @@ type nodeSummary struct {
 	err error
 }
 
-// lookup asks the summaries of all members but the witnesses, which never use a key, and those that former nodes handed over.
+// lookup queries the summaries of all members, and the summaries that former nodes handed over. It skips witnesses, which never use a key.
 func (u *Evidence) lookup(ctx context.Context, s *fsm.State, q usage.Lookup) []nodeSummary {
 	members := control.AskAll(ctx, u.plane, s, func(_ context.Context, n fsm.Node) nodeSummary {
 		return u.lookupAt(ctx, n, q) // each part has its own timeout
@@ -215,7 +215,7 @@ func (u *Evidence) lookupMore(ctx context.Context, sum *nodeSummary, q usage.Loo
 	if a.Found == nil || a.Found.Origin != q.Origin {
 		return errNoSummary
 	}
-	for _, g := range sum.Gaps { // one that has closed meanwhile still concerns the earlier keys
+	for _, g := range sum.Gaps { // a gap that has closed meanwhile still concerns the earlier keys
 		if !slices.ContainsFunc(a.Found.Gaps, func(now usage.Gap) bool { return now.Cause == g.Cause && !now.From.After(g.From) }) {
 			a.Found.Gaps = append(a.Found.Gaps, g)
 		}
@@ -225,7 +225,7 @@ func (u *Evidence) lookupMore(ctx context.Context, sum *nodeSummary, q usage.Loo
 	return nil
 }
 
-// gaps lists what the nodes' answers do not cover since a time.
+// gaps lists the periods after since that the nodes' answers do not cover.
 func (u *Evidence) gaps(s *fsm.State, nodes []nodeSummary, since time.Time) (all []UseGap) {
 	until := func(node fsm.NodeID, cause usage.Cause, to fsm.Time) {
 		if !to.IsZero() && !to.Time().Before(since) {

@@ -63,7 +63,7 @@ func FinishOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, now fsm.Time) Version
 	return f
 }
 
-// Unexpired counts a version's certificates. Revoked ones count, because the version signs their revocation.
+// Unexpired counts a version's unexpired certificates. Revoked certificates count too, because the version signs their revocation.
 type Unexpired struct {
 	Count uint64
 	Until fsm.Time
@@ -110,8 +110,8 @@ func dependantsOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord)
 	return d
 }
 
-// addAskers adds the refused callers whom the usage summaries lack. The records of misuse name those of a waiting period. If the
-// reader may not see the latest one, it is listed with its time alone.
+// addAskers adds the refused callers whom the usage summaries lack. The records of misuse name the callers that were refused
+// during a waiting period. If the reader may not see the latest refused caller, that call is listed with only its time.
 func (d *VersionDependants) addAskers(s *fsm.State, reader policy.Principal, k *fsm.Key) {
 	if d.lastAsked.IsZero() {
 		return
@@ -140,7 +140,8 @@ func (d *VersionDependants) addAskers(s *fsm.State, reader policy.Principal, k *
 	slices.SortStableFunc(d.Callers, func(a, b Caller) int { return b.Last.Compare(a.Last) })
 }
 
-// obstacles lists what speaks against retiring a version that must have been idle since a time. The zero time means its whole life.
+// obstacles lists the reasons against retiring a version that must have been idle since the given time. The zero
+// time means the version's whole life.
 func (d *VersionDependants) obstacles(s *fsm.State, k *fsm.Key, since time.Time) (all []dependence.Obstacle) {
 	add := func(o dependence.Obstacle, applies bool) {
 		if applies {
@@ -162,7 +163,7 @@ func (d *VersionDependants) obstacles(s *fsm.State, k *fsm.Key, since time.Time)
 	return all
 }
 
-// hideNames leaves when the version was last used, and when the record has gaps.
+// hideNames removes the names of callers and nodes. The time of the last use and the times of the gaps remain.
 func (d *VersionDependants) hideNames() {
 	d.Hidden, d.VersionUse, d.Earlier = true, VersionUse{}, nil
 	d.Remainder.Callers = nil

@@ -17,11 +17,12 @@ import (
 )
 
 const (
-	// maxDependantLines ends a page. A line is a version, a caller, a gap or a copy, and has at most about 1 KiB.
+	// maxDependantLines is the number of lines after which a page ends. A line is a version, a caller, a gap or a
+	// copy, and has at most about 1 KiB.
 	maxDependantLines = 2000
 	// callersTime is how long a node may take to answer before it counts as a gap.
 	callersTime = 3 * time.Second
-	// withinKey begins the token of a page that continues a key: from:VERSION:NAME.
+	// withinKey is the prefix of the token of a page that continues a key: from:VERSION:NAME.
 	withinKey = "from:"
 )
 
@@ -33,22 +34,22 @@ type Dependants struct {
 	access *access.Keeper
 }
 
-// DependantsQuery selects versions, either of one key or of those that a filter chooses.
+// DependantsQuery selects versions, either of one key or of the keys that a filter chooses.
 type DependantsQuery struct {
 	Name    fsm.KeyName
 	Version fsm.Version // 0: all that are not destroyed
 	Request string      // an open request about the key, which the caller may see
 	Filter  KeySelection
 
-	Old          bool          // only those below the primary version whose destruction is not scheduled
-	EndingWithin time.Duration // only those with a loss of use so long before or after now; 0: any
+	Old          bool          // only versions below the primary whose destruction is not scheduled
+	EndingWithin time.Duration // only versions with a loss of use within this time of now; 0: any
 	IdleFor      time.Duration // decides the obstacles; 0: since the version's creation
 
 	Token string
 	Size  int // in keys
 }
 
-// DependantsPage is a page of versions. Next is empty on the last one.
+// DependantsPage is a page of versions. Next is empty on the last page.
 type DependantsPage struct {
 	Versions []VersionDependants
 	Next     string
@@ -94,8 +95,8 @@ func (q DependantsQuery) versions(s *fsm.State, k *fsm.Key, from fsm.Version, no
 	return all
 }
 
-// List answers for the keys that the caller may read. It names callers only as SeesCallers allows.
-// It never looks at a decoy's mark, so neither the answer nor what is done with it tells a decoy from another key.
+// List returns the dependants of the selected versions, for the keys that the caller may read. It names callers only as SeesCallers allows.
+// It never looks at a decoy's mark, so neither the answer nor what is done with it distinguishes a decoy from another key.
 func (ds *Dependants) List(ctx context.Context, c policy.Principal, q DependantsQuery) (DependantsPage, error) {
 	if err := q.validate(); err != nil {
 		return DependantsPage{}, err
@@ -158,7 +159,8 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 	return page, nil
 }
 
-// callers leaves time to answer with what the other nodes know, if one of them hangs.
+// callers is Evidence.Callers with a shorter deadline, so that if a node hangs, there is still time to answer with
+// what the other nodes know.
 func (ds *Dependants) callers(ctx context.Context, ids []fsm.KeyID) UseRecord {
 	patience := callersTime
 	if deadline, bounded := ctx.Deadline(); bounded {

@@ -9,8 +9,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 )
 
-// EarlierCaller has used only earlier versions of a key, for an operation that gets the current version unless it names
-// another. A quarterly job that signs depends on a version that was created yesterday.
+// EarlierCaller is a caller who has used only earlier versions of a key, for an operation that gets the current version unless it names
+// another. Such a caller depends on the current version too: a quarterly job that signs will use a version that was created yesterday.
 type EarlierCaller struct {
 	Caller
 	Version fsm.Version // the newest that it has used
@@ -22,8 +22,8 @@ var versionFromInput = []fsm.Action{
 	dependence.Asked,
 }
 
-// earlierCallers lists them for a version that is current or will be. Those of the newest versions come first, and there
-// are at most as many as a node keeps for one version.
+// earlierCallers lists the earlier callers of a version that is or will be current. The callers of the newest
+// versions come first, and there are at most as many as a node keeps for one version.
 func earlierCallers(s *fsm.State, k *fsm.Key, version fsm.Version, record UseRecord) (all []EarlierCaller) {
 	if issuing, _ := s.Issuers().Signing(k.Name); version < k.Primary && version != issuing.Version {
 		return nil

@@ -17,13 +17,13 @@ import (
 // Config is what a node supplies. Every field is needed unless it says otherwise.
 type Config struct {
 	Control  *control.Plane
-	Usage    *usage.Log    // this node's; whoever opened it runs it
+	Usage    *usage.Log    // this node's log; the caller opens it and runs it
 	Identity crypto.Signer // signs the head of that log
 	// Admitted is an index at which the state has this machine as a member; 0 for a node that did not join.
 	Admitted uint64
 }
 
-// Evidence reads the usage logs and summaries of all nodes, each of which has its own.
+// Evidence reads the usage logs and summaries of all nodes. Each node has its own log and summary.
 type Evidence struct {
 	plane     *control.Plane
 	usage     *usage.Log // this node's
@@ -72,13 +72,13 @@ type KeySelection struct {
 // KeyQuery asks a Catalog for a page of keys.
 type KeyQuery struct {
 	KeySelection
-	// EndingWithin lets the catalog leave out keys that have no loss of use so long before or after now; 0: it may not.
+	// EndingWithin lets the catalog leave out keys that have no loss of use within this time before or after now. Zero leaves out no key.
 	EndingWithin time.Duration
 	Token        string
 	Size         int
 }
 
-// SelectedKeys is a page of a Catalog. Next is empty on the last one.
+// SelectedKeys is a page of a Catalog. Next is empty on the last page.
 type SelectedKeys struct {
 	Keys  []fsm.Key
 	Next  string

@@ -27,7 +27,7 @@ func formerNodeOf(o usage.Origin) fsm.Node {
 	}
 }
 
-// lookupFormer asks one copy of each summary that the members have inherited.
+// lookupFormer queries one copy of each summary that the members have inherited from former nodes.
 func (u *Evidence) lookupFormer(ctx context.Context, s *fsm.State, members []nodeSummary, q usage.Lookup) []nodeSummary {
 	origins, holders := u.holders(s, members)
 	all := make([]nodeSummary, len(origins))
@@ -80,13 +80,13 @@ func (u *Evidence) holders(s *fsm.State, members []nodeSummary) (origins []usage
 	return origins, holders
 }
 
-// continuedBy reports whether a node has joined again with its old usage log, so that its later summary includes this one.
+// continuedBy reports whether the node of n has joined again with its old usage log, so that the summary later already includes n.
 func (n nodeSummary) continuedBy(later nodeSummary) bool {
 	sameLog := later.node.ID == n.node.ID && !n.Began.IsZero() && later.Began.Equal(n.Began)
 	return sameLog && later.err == nil && later.node.JoinedAt.After(n.node.JoinedAt)
 }
 
-// removalGaps has a gap for each former node whose summary is not among the answers.
+// removalGaps returns a gap for each former node whose summary is not among the answers.
 func removalGaps(former []fsm.FormerNode, answers []nodeSummary) (all []UseGap) {
 	handedOver := map[int]bool{}
 	for _, a := range answers {

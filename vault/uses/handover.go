@@ -44,8 +44,8 @@ func (h *handovers) answerPeers() {
 	})
 }
 
-// leavingNode returns the node that the command at an index removes, unless the node may be stolen. The state shows a
-// theft only in the cluster's CA, which is first marked and then replaced.
+// leavingNode returns the node that the command at an index removes, unless the node may be stolen. The state
+// shows that a node was stolen only in the cluster's CA, which is first marked and then replaced.
 func leavingNode(s *fsm.State, index uint64) (fsm.Node, bool) {
 	ca := s.Cluster().Authority
 	for _, n := range s.Nodes() {
@@ -56,8 +56,8 @@ func leavingNode(s *fsm.State, index uint64) (fsm.Node, bool) {
 	return fsm.Node{}, false
 }
 
-// lead has the other nodes copy the summary of a node that a restriction removes. By now that node uses no key, so its
-// summary is final, and it is still a member, so it can be called. silent are the nodes whose leases had to run out.
+// lead asks the other nodes to copy the summary of the node that the restriction at index removes. By now that node uses no
+// key, so its summary is final. It is still a member, so it can be called. silent lists the nodes whose leases had to run out.
 func (h *handovers) lead(ctx context.Context, index uint64, silent []fsm.NodeID) {
 	s := h.plane.State()
 	leaving, found := leavingNode(s, index)
@@ -73,7 +73,7 @@ func (h *handovers) lead(ctx context.Context, index uint64, silent []fsm.NodeID)
 	}
 }
 
-// askToInherit returns nil if at least one of the nodes has the summary. Slow ones get it from that node later.
+// askToInherit asks the nodes to copy the summary, and returns nil if at least one of them has it. Slow nodes get it from that node later.
 func (h *handovers) askToInherit(ctx context.Context, index uint64, nodes []fsm.Node) error {
 	var asking sync.WaitGroup
 	defer asking.Wait()
@@ -107,7 +107,7 @@ func (h *handovers) askToInherit(ctx context.Context, index uint64, nodes []fsm.
 	return failed
 }
 
-// inherit copies the summary of the node that the command at an index removes, and those that the node has inherited.
+// inherit copies the summary of the node that the command at an index removes, and the summaries that this leaving node has inherited.
 func (h *handovers) inherit(ctx context.Context, index uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, handoverTime)
 	defer cancel()
@@ -157,7 +157,7 @@ func (h *handovers) copyInherited(ctx context.Context, from nodeSummary) (err er
 }
 
 // run copies the summaries that this node lacks because it is new, was down, ran release 0.5 or has a damaged file. Once it
-// has compared with all other nodes, it asks them again only after a removal or a loss.
+// has compared its summaries with all other nodes, it asks them again only after a node is removed or a summary is lost.
 func (h *handovers) run(ctx context.Context) error {
 	type position struct {
 		lastLeft fsm.Time

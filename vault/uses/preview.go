@@ -12,18 +12,18 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// previewLines ends a page of Preview before its next key.
+// previewLines is the number of lines after which a page of Preview ends, before its next key.
 const previewLines = 2000
 
-// PreviewPage is a part of the past, summed up.
+// PreviewPage is one page of the summed-up past uses that Preview returns.
 type PreviewPage struct {
 	Lines      []UseLine
-	Grants     []string  // ids of those through which a use went, or may have
+	Grants     []string  // ids of the grants that allowed a use, or may have
 	Needs      fsm.Needs // of the change
 	Unanswered []Unanswered
 	Next       string // empty: there is no more
 	Index      uint64
-	// CountedSince is set if the counts include uses from before the time that was asked for, back to this one.
+	// CountedSince is set if the counts include uses from before the requested time. It is the time of the earliest such use.
 	CountedSince time.Time
 
 	// FromSummary is false for a page from the logs alone, which lacks the fields below.
@@ -110,7 +110,7 @@ func (u *Evidence) Preview(
 	return out, err
 }
 
-// authorize decides whether a caller may ask, and sets which keys they hear of. cmd is the change to try, or nil.
+// authorize decides whether a caller may ask, and sets which keys they may see. cmd is the change to try, or nil.
 func (q *previewQuery) authorize(c policy.Principal, cmd fsm.Command) error {
 	refusal := policy.Authorize(q.now, c, fsm.ReadUses, fsm.Resource{})
 	_, ofGrants := cmd.(fsm.ChangeGrants)

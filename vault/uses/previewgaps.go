@@ -24,7 +24,7 @@ type PreviewGap struct {
 	unnamed uint64 // the uses in a gapOverflow
 }
 
-// Reason describes the gap. "It" is the node.
+// Reason describes the gap for people. In the text, "it" refers to the node.
 func (g PreviewGap) Reason() string {
 	switch {
 	case g.Cause == gapHidden && g.Key == "":
@@ -43,7 +43,7 @@ func (g PreviewGap) lacksSummary() bool {
 	return g.Cause == usage.GapIndexing || errors.Is(g.Err, errNoSummary)
 }
 
-// onlyOfSummary reports whether the node's log may have the missing uses.
+// onlyOfSummary reports whether the gap is only in the summary, so that the node's log may have the missing uses.
 func (g PreviewGap) onlyOfSummary() bool { return g.lacksSummary() || g.Cause == gapOverflow }
 
 // concerns reports whether the gap may hide uses of a key.
@@ -70,7 +70,8 @@ func (u *Evidence) previewGaps(q previewQuery, nodes []nodeSummary) (all []Previ
 	return all
 }
 
-// gapsBesideLogs returns the gaps that remain when the logs were read in full. Logs have no operations with public keys.
+// gapsBesideLogs returns the gaps that remain after the logs were read in full. The logs do not record operations
+// with public keys, so a missing summary still leaves a gap for them.
 func gapsBesideLogs(gaps []PreviewGap) (left []PreviewGap) {
 	for _, g := range gaps {
 		if g.lacksSummary() {
@@ -82,7 +83,8 @@ func gapsBesideLogs(gaps []PreviewGap) (left []PreviewGap) {
 	return left
 }
 
-// assessGaps drops the gaps that concern none of a page's keys, and says what follows from the others.
+// assessGaps drops the gaps that concern none of a page's keys, and derives the page's UnknownGrants and
+// Unanswered from the remaining gaps.
 func (q previewQuery) assessGaps(page *PreviewPage, keys []previewKey) {
 	if !q.Summary { // the record of an incident lists every gap
 		page.Gaps = slices.DeleteFunc(page.Gaps, func(g PreviewGap) bool { return !slices.ContainsFunc(keys, g.concerns) })

@@ -15,7 +15,7 @@ const (
 	firstPreviewKeys = 1000
 	maxPreviewKeys   = 8000
 
-	// keyTokenPrefix tells a keyCursor from a position in the logs, which a node of release 0.5 may have issued.
+	// keyTokenPrefix distinguishes a keyCursor from a position in the logs, which a node of release 0.5 may have issued.
 	keyTokenPrefix = "keys="
 	keyTokenFormat = keyTokenPrefix + "%d,%s"
 )
@@ -37,8 +37,8 @@ func readKeyCursor(token string) (keyCursor, error) {
 	return c, nil
 }
 
-// tokenAfter doubles the number of keys after a page with room to spare, so that idle keys take few pages. After a full page it
-// adds only a few, because the lines that do not fit are fetched again for the next page.
+// tokenAfter returns the token of the next page. It doubles the number of keys after a page with room to spare, so that idle keys take few
+// pages. After a full page it adds only a few keys, because the lines that do not fit are fetched again for the next page.
 func tokenAfter(done []previewKey, full bool) string {
 	limit := 2 * len(done)
 	if full {

@@ -69,7 +69,8 @@ func (use Use) past() access.Past {
 	}
 }
 
-// withHoles adds what a page lacks to what earlier ones did. Else a right that was used while a log was full would pass for unused.
+// withHoles adds a page's unanswered nodes and unrecorded periods to all. Otherwise a right that was used while a
+// log was full would appear unused.
 func withHoles(all []Unanswered, page UsePage) []Unanswered {
 	more := page.Unanswered
 	for _, use := range page.Uses {

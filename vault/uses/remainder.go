@@ -8,11 +8,11 @@ import (
 	"github.com/conclave-vault/conclave/vault/keyinfo/keyops"
 )
 
-// Remainder is what the record shows of the work that has not moved from a version to a later one. It can show that an idle
-// version is needed, but never that it is not: the record may have gaps, and one value may be rewrapped twice.
+// Remainder is what the record shows of the work that has not moved from a version to a later version. It can show that an
+// idle version is needed, but never that it is not needed: the record may have gaps, and one value may be rewrapped twice.
 type Remainder struct {
 	Writes, Rewraps uint64
-	Signers         uint32      // who never signed with a later version
+	Signers         uint32      // callers who never signed with a later version
 	Callers         []fsm.Actor // those signers, or the writers if there are more writes than rewraps
 }
 
@@ -52,8 +52,8 @@ func remaindersOf(k *fsm.Key, record UseRecord) map[fsm.Version]Remainder {
 	return all
 }
 
-// addLostWrites counts the writes that a gap may hide. The ledger has the encryptions that nodes have settled, and of other uses only
-// the last time. If no write is known at all, such a use counts as one.
+// addLostWrites counts the writes that a gap may hide. The ledger counts the encryptions that nodes have settled, but for
+// other uses it has only the time of the last use. If no write is known at all, that last use counts as one write.
 func (d *VersionDependants) addLostWrites(s *fsm.State, k *fsm.Key) {
 	if !canWrite(k) || !slices.ContainsFunc(d.Gaps, func(g UseGap) bool { return !g.Brief() }) {
 		return

@@ -104,7 +104,7 @@ func (ds *Dependants) trySignOff(ctx context.Context, s *fsm.State, c policy.Pri
 	return then, needs, nil
 }
 
-// addVersions says what became of each version, given the state after the command.
+// addVersions records the covered and skipped versions and their planned destructions, given the state after the command.
 func (out *SignedOff) addVersions(s *fsm.State, cmd fsm.SignOff, now fsm.Time) {
 	covered, skipped := s.Schedule().Covers(&out.Key, cmd)
 	out.Versions = covered
@@ -137,7 +137,8 @@ func (out *SignedOff) addCallers(s *fsm.State, signer fsm.Actor, record UseRecor
 	}
 }
 
-// SeesCallers reports whether a reader may learn who has used a key. A holder of sign-off must know for whom they speak.
+// SeesCallers reports whether a reader may learn who has used a key. A holder of sign-off may, because they sign
+// off on behalf of those callers.
 func SeesCallers(s *fsm.State, reader policy.Principal, k *fsm.Key) bool {
 	return policy.Authorize(s, reader, fsm.ReadUses, fsm.Resource{}) == nil ||
 		policy.Authorize(s, reader, fsm.ReadGrants, fsm.Resource{Name: k.Name, Key: k}) == nil ||

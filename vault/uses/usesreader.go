@@ -40,8 +40,8 @@ func (r usesReader) seesAllOf(scope fsm.Scope) bool {
 	return r.sees(fsm.Resource{Scopes: []fsm.Scope{scope}})
 }
 
-// authorize decides whether the reader may ask about a key, or about all of their keys if the name is empty. ofAll is the
-// refusal of usage.list. The error is the same whether or not the key exists.
+// authorize decides whether the reader may ask about a key, or about all of their keys if the name is empty. ofAll
+// is the error with which usage.list was refused. The result is the same whether or not the key exists.
 func (r usesReader) authorize(key fsm.KeyName, ofAll error) error {
 	if (key != "" && r.sees(r.state.OfKey(key))) || (key == "" && r.seesAny()) {
 		return nil
@@ -52,7 +52,8 @@ func (r usesReader) authorize(key fsm.KeyName, ofAll error) error {
 	return fmt.Errorf("%w on '*'; for the keys of one path, a grant of %s on that path is enough", ofAll, fsm.ReadKeyUses)
 }
 
-// seesAny is false if denies or conditions leave nothing of the reader's grants. An empty answer would then read as "no uses".
+// seesAny reports whether any of the reader's grants survives denies and conditions. If no grant does, the reader
+// must be refused, because an empty answer would read as "no uses".
 func (r usesReader) seesAny() bool {
 	granted := policy.GrantedOn(r.state, r.who, fsm.ReadKeyUses)
 	if len(granted) == 0 {
@@ -93,8 +94,8 @@ func (r usesReader) view() func(usage.Entry) (usage.Entry, bool) {
 	}
 }
 
-// ask reads a page of one node's log. That node applies the reader's view, because the lengths and tokens of pages that were
-// filtered afterwards would reveal which hidden records match a filter.
+// ask reads a page of one node's log. That node applies the reader's view itself. If pages were filtered
+// afterwards, their lengths and tokens would reveal which hidden records match a filter.
 func (u *Evidence) ask(ctx context.Context, node fsm.NodeID, q usage.Query, reader *policy.Principal) (usage.Page, error) {
 	if reader == nil {
 		return control.Ask[usage.Page](ctx, u.plane, node, kindUses, q)
@@ -111,8 +112,8 @@ func (u *Evidence) answerReader(ctx context.Context, q readerQuery) (usage.Page,
 	return u.local(q.Query)
 }
 
-// markHidden keeps clients from calling a key or a grant unused because its uses are hidden. It names only the keys and the
-// grants that the reader can list.
+// markHidden adds gaps to a page, so that clients do not report a key or a grant as unused when its uses are only
+// hidden. It names only the keys and the grants that the reader can list.
 func (r usesReader) markHidden(page *PreviewPage, prefix string) {
 	for _, g := range access.Visible(r.state, r.who) {
 		if !g.Deny && !r.seesAllOf(g.Scope) {
@@ -129,7 +130,7 @@ func (r usesReader) markHidden(page *PreviewPage, prefix string) {
 	}
 }
 
-// hiddenKeys lists the keys that the reader sees without their uses. If there are too many, it returns one empty name.
+// hiddenKeys lists the keys that the reader may see, but whose uses they may not see. If there are too many, it returns one empty name.
 func (r usesReader) hiddenKeys(prefix string) (names []fsm.KeyName) {
 	mayReach := policy.Sieve(r.state, r.who, fsm.ReadKey)
 	for k := range r.state.Walk(fsm.KeyWalk{Prefix: prefix, Destroyed: true}) {

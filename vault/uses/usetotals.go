@@ -12,7 +12,8 @@ import (
 
 var errSummaryNeedsKey = fmt.Errorf("%w: a summary is of one key; name it", control.ErrInvalid)
 
-// summaries asks the nodes about a filter's key. It returns no nodes if the logs know more, because a node has no summary yet.
+// summaries queries the nodes' summaries about a filter's key. If any node has no summary yet, it returns no
+// nodes, because the logs then know more.
 func (u *Evidence) summaries(ctx context.Context, f UseFilter, q usage.Lookup) (nodes []nodeSummary, missing []Unanswered, _ error) {
 	if f.Key == "" {
 		return nil, nil, errSummaryNeedsKey

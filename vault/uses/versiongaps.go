@@ -58,7 +58,7 @@ func ledgerEvidenceOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, lastUsed fsm.
 	return ledgerEvidence{known: true, idleSince: idleSince.Time()}
 }
 
-// reaches reports whether a gap may hide uses since a time. One that still lasts does, whatever the nodes' clocks say.
+// reaches reports whether a gap may hide uses since a time. A gap that still lasts always may, whatever the nodes' clocks say.
 func (g UseGap) reaches(since time.Time) bool { return g.Cause.Lasts() || !g.To.Before(since) }
 
 // mayHideUses reports whether a gap may hide uses of the version since a time. A gap that still lasts always does: it needs
