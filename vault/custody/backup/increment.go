@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
-// Base is what a node must remember of a backup to write increments to it. It holds no key material.
+// Base is what a node must remember about a backup in order to write increments to it. It holds no key material.
 type Base struct {
 	digest    [32]byte
 	recipient []byte
@@ -93,7 +93,7 @@ func (c *Content) changedState() (*fsm.State, error) {
 	return s, nil
 }
 
-// afterBase yields the events of the base and then those of the increment, from the floor of the later state on.
+// afterBase yields the events of the base and then the events of the increment, starting at the later state's retention point.
 func (c *Content) afterBase(own iter.Seq2[[]byte, error]) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		leaf := c.base.file.manifest.First

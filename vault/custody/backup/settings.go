@@ -11,10 +11,10 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// Settings are those of one node, without secrets. They map a name such as api.names to its value in YAML.
+// Settings holds the settings of one node, without secrets. It maps a name such as api.names to its value in YAML.
 type Settings map[string]string
 
-// encryptSettings returns nil if there are none.
+// encryptSettings encrypts the nodes' settings as JSON. It returns nil if nodes is empty.
 func encryptSettings(to age.Recipient, nodes map[fsm.NodeID]Settings) ([]byte, error) {
 	if len(nodes) == 0 {
 		return nil, nil
