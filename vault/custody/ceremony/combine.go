@@ -13,10 +13,10 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// Inconsistency is the finding that not every threshold of a deal's shares recovers its secret. It holds no secret.
+// Inconsistency reports that some threshold of a deal's shares does not recover its secret. It holds no secret.
 type Inconsistency struct {
-	// Strays are the numbers of the shares that do not fit those that recovered the secret. It is empty if the secret
-	// was not recovered, because nothing then tells the right shares from the wrong ones.
+	// Strays lists the numbers of the shares that do not fit the shares that recovered the secret. It is empty if the
+	// secret was not recovered, because right and wrong shares cannot be told apart then.
 	Strays []uint16 `json:"stray_shares"`
 }
 
@@ -36,11 +36,11 @@ func (i Inconsistency) Describe(custodians []fsm.Custodian) string {
 	return "the master key cannot be recovered with " + strings.Join(shares, ", ")
 }
 
-// Recover returns the secret if any threshold of the given shares leads to it, and checks the whole deal, including
-// the shares that were not given. Each given share is verified first, so that a bad one is named.
+// Recover returns the secret if any threshold of the given shares leads to it, and checks the whole deal, including the shares
+// that were not given. Each given share is verified first, so that the error can name a bad share.
 //
-// The caller must report an Inconsistency that is not nil. It comes with the secret, or else with ErrInconsistent, in
-// which case further shares may help.
+// The caller must report an Inconsistency that is not nil. It comes either with the secret, or with
+// ErrInconsistent, in which case further shares may help.
 func Recover(shares []Share, commitments [][]byte, threshold int) (Secret, *Inconsistency, error) {
 	deal, err := decodeDeal(commitments, threshold)
 	if err != nil {
@@ -58,14 +58,14 @@ func Recover(shares []Share, commitments [][]byte, threshold int) (Secret, *Inco
 	if len(verified) < threshold {
 		return nil, nil, fmt.Errorf("%w: %d of the %d needed", ErrTooFewShares, len(verified), threshold)
 	}
-	// A sound deal needs one subset. With MaxCustodians, an inconsistent one needs at most 12,870.
+	// A sound deal needs only one subset. With MaxCustodians, an inconsistent deal needs at most 12,870.
 	for subset := range uint(1) << len(verified) {
 		if bits.OnesCount(subset) != threshold {
 			continue
 		}
 		p := interpolate(verified, subset)
 		secret := Secret(valueAt(p, 0))
-		if subtle.ConstantTimeCompare(secret, make([]byte, SecretSize)) == 1 || !deal.opens(secret) { // zero is no secret
+		if subtle.ConstantTimeCompare(secret, make([]byte, SecretSize)) == 1 || !deal.opens(secret) { // zero is never a valid secret
 			secret.Wipe()
 			continue
 		}
@@ -99,7 +99,8 @@ func interpolate(shares []secretsharing.Share, subset uint) polynomial.LagrangeP
 	return polynomial.NewLagrangePolynomial(x, y)
 }
 
-// valueAt returns SecretSize bytes, which the caller wipes. The intermediate values inside circl cannot be wiped.
+// valueAt returns the value of p at x as SecretSize bytes, which the caller must wipe. The intermediate values
+// inside circl cannot be wiped.
 func valueAt(p polynomial.LagrangePolynomial, x uint16) []byte {
 	y := p.Evaluate(curve.NewScalar().SetUint64(uint64(x)))
 	defer y.SetUint64(0)

@@ -17,7 +17,7 @@ import (
 // A post-quantum deal commits by SHA-384: first to the secret, then to each share. A secret or share has 384 random bits, so it needs no
 // blinding value. A share's commitment is followed by the Ed25519 key that signs its drills.
 
-// hashes are such commitments, for a threshold.
+// hashes holds the commitments of a post-quantum deal, and its threshold.
 type hashes struct {
 	all       [][]byte
 	threshold int
@@ -43,7 +43,7 @@ func hashOf(f frame) []byte {
 	return sum[:]
 }
 
-// commitSecret depends on nothing else, so a change of custodians keeps it.
+// commitSecret returns the commitment to a secret. It depends only on the secret, so it stays the same when the custodians change.
 func commitSecret(secret []byte) []byte {
 	return hashOf(newFrame("conclave/v1/ceremony/secret-commitment").bytes(secret))
 }
@@ -60,7 +60,8 @@ func (h hashes) commit(s Share) ([]byte, error) {
 	return append(hash, drill[ed25519.SeedSize:]...), nil
 }
 
-// drillKey signs for a share. A discrete logarithm gives this key's scalar, which is a hash of a hash of the share.
+// drillKey derives the Ed25519 key that signs a share's drills. An attacker who can compute discrete logarithms
+// learns only this key's scalar, which is a hash of a hash of the share.
 func (s Share) drillKey() (ed25519.PrivateKey, error) {
 	encoded := s.Encode()
 	defer clear(encoded)
@@ -112,8 +113,8 @@ func (h hashes) proves(proof, message []byte, number uint16) bool {
 	return h.has(number) && VerifySignature(h.all[number][sha512.Size384:], message, proof) == nil
 }
 
-// DealPostQuantum is Deal with commitments that hide the secret from an attacker who can compute discrete logarithms. Hashes do not show
-// that the shares lie on one polynomial, so it checks that here.
+// DealPostQuantum is Deal with commitments that hide the secret from an attacker who can compute discrete
+// logarithms. Hashes do not show that the shares lie on one polynomial, so DealPostQuantum checks that itself.
 func DealPostQuantum(secret []byte, threshold, n int) ([]Share, [][]byte, error) {
 	shares, _, err := Deal(secret, threshold, n) // Feldman's commitments are dropped
 	if err != nil {

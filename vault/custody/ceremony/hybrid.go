@@ -19,8 +19,8 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-// The post-quantum keys of nodes and custodians. Each derives from a symmetric seed, and never from a curve's private key or from an
-// agreement: a discrete logarithm would reveal those.
+// This file derives the post-quantum keys of nodes and custodians. Each key derives from a symmetric seed, and
+// never from a curve's private key or from a key agreement, because a discrete logarithm would reveal both.
 
 // hybridExchange is a node's exchange key together with its ML-KEM key. OpenAtNode opens only hybrid ciphertexts with it.
 type hybridExchange struct {
@@ -29,8 +29,9 @@ type hybridExchange struct {
 	mlkem crypto.Decapsulator
 }
 
-// Exchange returns the key with which a node opens what belongs to a master key of this form. For a post-quantum one, the token gets its
-// seed if it has none, and the ML-KEM key is in host memory while it is used. The P-256 key stays in the token.
+// Exchange returns the key with which a node decrypts what is sent to it for a classical or a post-quantum master
+// key. In the post-quantum case, the token first generates its seed if it has none, and the ML-KEM key is in host
+// memory while it is used. The P-256 key stays in the token.
 func Exchange(t hsm.Token, postQuantum bool) (ecdh.KeyExchanger, error) {
 	if !postQuantum {
 		return t.Exchange(), nil
@@ -74,7 +75,8 @@ func HybridKeyOf(t hsm.Token, self fsm.RosterNode) (h fsm.HybridKey, err error) 
 	return h, nil
 }
 
-// NodeKey returns the key for SealToNode that fits a master key of this form. It never falls back to the classical one. ErrSeal.
+// NodeKey returns the key for SealToNode that fits a classical or a post-quantum master key. In the post-quantum
+// case it never falls back to the classical key, but fails with ErrSeal.
 func NodeKey(n fsm.RosterNode, h fsm.HybridKey, postQuantum bool) ([]byte, error) {
 	switch {
 	case !postQuantum:
@@ -103,7 +105,7 @@ func (i *Identity) hybridIdentity() (*age.HybridIdentity, error) {
 	return key, nil
 }
 
-// HybridRecipient is the custodian's post-quantum age recipient (age1pq…). ErrIdentity.
+// HybridRecipient returns the custodian's post-quantum age recipient (age1pq…). It fails with ErrIdentity.
 func (i *Identity) HybridRecipient() (string, error) {
 	key, err := i.hybridIdentity()
 	if err != nil {
@@ -112,7 +114,7 @@ func (i *Identity) HybridRecipient() (string, error) {
 	return key.Recipient().String(), nil
 }
 
-// CheckRecipient tells whether a post-quantum recipient is well formed. ErrIdentity.
+// CheckRecipient fails with ErrIdentity unless recipient is a well-formed post-quantum age recipient.
 func CheckRecipient(recipient string) error {
 	if _, err := age.ParseHybridRecipient(recipient); err != nil {
 		return fmt.Errorf("%w: the recipient is not a post-quantum age recipient (age1pq…)", ErrIdentity)
