@@ -15,8 +15,8 @@ var ErrPlan = errors.New("not the plan of a recovery")
 
 const planType = "CONCLAVE RECOVERY PLAN"
 
-// Plan tells custodians what remains to be done after an epoch has begun. It is not signed and grants nothing: it stands for the
-// arguments of their commands, and they still compare every key that they sign for.
+// Plan tells custodians what remains to be done after an epoch has begun. It is not signed and grants nothing: it
+// only supplies the arguments of their commands, and they still compare every key that they sign for.
 type Plan struct {
 	// Contact says where the epoch's first node is.
 	Contact ceremony.Contact `cbor:"1,keyasint"`
@@ -26,7 +26,7 @@ type Plan struct {
 	Administrator []byte `cbor:"3,keyasint,omitempty"`
 	// Nodes are to be admitted to the roster once they have joined.
 	Nodes []fsm.NodeID `cbor:"4,keyasint,omitempty"`
-	// KeyMaker generated the key in Administrator.
+	// KeyMaker says who generated the key in Administrator.
 	KeyMaker KeyMaker `cbor:"-"`
 }
 

@@ -17,8 +17,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
-// Release 0.3 refuses a request or plan with an unknown field or a second PEM block, but ignores other text. What was added since
-// is therefore a postscript after the block, so that custodians need not upgrade their program during an incident.
+// Release 0.3 refuses a request or plan with an unknown field or a second PEM block, but ignores other text. Fields that were added later
+// therefore go into a postscript after the block, so that custodians need not upgrade their program during an incident.
 const (
 	postscriptBegin = "[plan]"
 	postscriptEnd   = "[end]"
@@ -34,7 +34,7 @@ const (
 	ByOwner    KeyMaker = "administrator" // with conclave client-cert request
 )
 
-// postscript is a whole plan after a request, and only KeyMaker after a plan.
+// postscript holds a whole plan if it follows a request, and only KeyMaker if it follows a plan.
 type postscript struct {
 	KeyMaker      KeyMaker     `cbor:"1,keyasint,omitempty"`
 	Addresses     []string     `cbor:"2,keyasint,omitempty"`
@@ -78,7 +78,7 @@ var (
 	blankLine = lazyregexp.New(`\s*\n`)
 )
 
-// unmailed undoes what mail and chat programs do to pasted text: they quote it, join or break its lines, and add empty ones.
+// unmailed undoes what mail and chat programs do to pasted text: they quote it, join or break its lines, and add empty lines.
 func unmailed(file []byte) []byte {
 	text := bytes.ReplaceAll(textfile.Unmarked(file), []byte("\u00a0"), []byte(" "))
 	text = boundary.ReplaceAll(quotation.ReplaceAll(text, nil), []byte("\n-----$1 CONCLAVE $2 $3-----\n"))
@@ -112,7 +112,7 @@ func (r Request) checkPlan() error {
 	return nil
 }
 
-// administratorName is empty if there is no valid certificate request.
+// administratorName returns the name in the plan's certificate request, or "" if there is no valid request.
 func (p Plan) administratorName() string {
 	request, err := x509.ParseCertificateRequest(p.Administrator)
 	if err != nil {

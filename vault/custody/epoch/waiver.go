@@ -2,8 +2,9 @@ package epoch
 
 import "strings"
 
-// waiver begins the reason of a request to open a backup whose records do not have their manifest's digest. It is part of the reason,
-// and no field, because every release shows the reason to custodians, has them sign it, and records it in the lifecycle log.
+// waiver is the prefix of the reason of a request to open a backup whose records do not match their manifest's
+// digest. It is part of the reason rather than a separate field, because every release shows the reason to
+// custodians, has them sign it, and records it in the lifecycle log.
 const waiver = "digest waived, any record may be wrong: "
 
 // WaiverWarning is what custodians and operators must know of such a request.

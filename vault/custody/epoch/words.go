@@ -8,8 +8,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
-// Digest is the hash for which a request's verification words stand. It covers everything that a custodian is shown, signs or encrypts
-// to, and the plan. The signed message includes the next roster, and through it the node's keys and all earlier rosters.
+// Digest returns the hash that a request's verification words encode. It covers everything that a custodian is shown, signs or encrypts to,
+// and the plan. The signed message includes the next roster, and through it the node's keys and all earlier rosters.
 func (r Request) Digest() fsm.Fingerprint {
 	known := r.Known()
 	// Every field is quoted or a number, so no two requests have the same text. Releases must agree on it.
