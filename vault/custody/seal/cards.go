@@ -14,7 +14,7 @@ import (
 
 const kindCards = "cards"
 
-// maxOffers for one ticket are enough to show the administrator that an invitation was used twice.
+// maxOffers bounds the offers for one ticket. Two are enough to show the administrator that an invitation was used twice.
 const maxOffers = 2
 
 // mailbox holds the cards of invited custodians until the administrator collects them. It is in memory only: both sides poll, so they
@@ -24,7 +24,7 @@ type mailbox struct {
 	offers map[string][]ceremony.Offer // by ticket
 }
 
-// collect makes these the only valid tickets, and returns their offers.
+// collect makes the given tickets the only valid tickets, and returns their offers.
 func (m *mailbox) collect(_ context.Context, tickets [][]byte) (all []ceremony.Offer, _ error) {
 	if err := checkTickets(tickets); err != nil {
 		return nil, err
@@ -86,8 +86,8 @@ type OfferResult struct {
 	Index    uint64
 }
 
-// OfferCard stores a card if its ticket is valid. key is the one that the caller proved in the TLS handshake, or zero.
-// Anyone can call this, so it asks no other node.
+// OfferCard stores a card if its ticket is valid. key is the public key that the caller proved in the TLS
+// handshake, or zero. Anyone can call OfferCard, so it contacts no other node.
 func (k *Keeper) OfferCard(ctx context.Context, key fsm.Fingerprint, o ceremony.Offer) (r OfferResult, _ error) {
 	policy.Note(ctx, fsm.ReadCeremonies)
 	if !o.WellFormed() {

@@ -20,8 +20,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
-// dealCheck is where a node combines shares. It keeps the finding of an inconsistent deal in a file, because a node
-// that restarts without custodians cannot repeat the check.
+// dealCheck combines shares for a node. It records an inconsistent deal in a file, because a node that restarts
+// without custodians cannot repeat the check.
 type dealCheck struct {
 	plane *control.Plane
 	file  string
@@ -32,7 +32,7 @@ type dealCheck struct {
 	found     atomic.Pointer[inconsistentDeal]
 }
 
-// inconsistentDeal is the content of that file.
+// inconsistentDeal is the content of dealCheck.file.
 type inconsistentDeal struct {
 	Commitments string `json:"commitments_sha256"`
 	Index       uint64 `json:"index"` // the last entry that the node had applied
@@ -70,12 +70,12 @@ func (c *dealCheck) combine(shares map[fsm.CustodianName]ceremony.Share, m fsm.M
 	return secret, err
 }
 
-// record does not fail, because a full disk must not block an unseal.
+// record logs and saves a finding. It returns no error, because a full disk must not block an unseal.
 func (c *dealCheck) record(found inconsistentDeal) {
 	c.recording.Lock()
 	defer c.recording.Unlock()
 	if known := c.found.Load(); known != nil && known.Commitments == found.Commitments && len(found.Strays) == 0 {
-		found = *known // it may name the shares
+		found = *known // the earlier finding may name the stray shares
 	}
 	c.found.Store(&found)
 	roster, _ := c.plane.State().Roster()
@@ -104,7 +104,7 @@ func (c *dealCheck) superseded(found *inconsistentDeal) bool {
 	return s.Applied() >= found.Index && commitmentsHash(m) != found.Commitments
 }
 
-// dropSuperseded removes such a finding in the background, so that the next start does not raise it again.
+// dropSuperseded removes a finding about superseded shares in the background, so that the next start does not raise its alert again.
 func (c *dealCheck) dropSuperseded() {
 	found := c.found.Load()
 	if found == nil || !c.superseded(found) {

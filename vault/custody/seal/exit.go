@@ -21,8 +21,8 @@ type standIn struct {
 	KeepsKey bool       `cbor:"keeps_key,omitempty"` // the caller's restart key
 }
 
-// standIn signs with the identity key, as every new connection does. A device that the caller shares may have hung too recently for this
-// node to have noticed.
+// standIn answers a peer that wants to exit. It tests the device by signing with the identity key, as every new connection
+// does, because a device that is shared with the caller may have hung too recently for this node to have noticed.
 func (k *Keeper) standIn(_ context.Context, from fsm.NodeID, _ struct{}) (standIn, error) {
 	digest := sha256.Sum256([]byte("conclave/v1/stand-in"))
 	if _, err := k.cfg.Token.Identity().Sign(rand.Reader, digest[:], crypto.SHA256); err != nil {
@@ -34,10 +34,11 @@ func (k *Keeper) standIn(_ context.Context, from fsm.NodeID, _ struct{}) (standI
 	return standIn{Node: k.plane.Node, Unsealed: k.Unsealed(k.plane.State()) == nil, KeepsKey: slices.Contains(k.Keeps(), from)}, nil
 }
 
-// MayExit says why this node, whose device does not work, must not end its process; nil if it may. It does not use this node's device.
+// MayExit returns nil if this node, whose device does not work, may end its process, and otherwise an error that
+// says why not. It does not use this node's device.
 //
-// The node may never return, so the nodes whose devices work must be enough by themselves. Nodes that decide at the same time therefore
-// need no coordination: none of them counts on another.
+// The node may never return, so the nodes whose devices work must be enough by themselves. Nodes that decide at
+// the same time therefore need no coordination: none of them counts on another.
 func (k *Keeper) MayExit(ctx context.Context) error {
 	s, self := k.plane.State(), k.plane.Node
 	if len(s.Nodes()) == 1 && k.cfg.Mode == Persistent {

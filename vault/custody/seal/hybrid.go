@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// postQuantum reports the form of the master in force, which is also the form in which its shares and restart keys travel.
+// postQuantum reports whether the current master key is post-quantum. Its shares and restart keys are then encrypted in that form too.
 func postQuantum(s *fsm.State) bool {
 	m, _ := s.Master()
 	return m.PostQuantum()
@@ -29,7 +29,7 @@ func (k *Keeper) openRestartKey(s *fsm.State, sealed []byte) (ceremony.RestartKe
 	return ceremony.OpenRestartKey(exchange, s.ClusterID(), k.plane.Node, sealed)
 }
 
-// exchangeOf is ceremony.Exchange with a reason that the log may show.
+// exchangeOf is ceremony.Exchange, but it describes a failure with a fixed reason that is safe to log.
 func exchangeOf(t hsm.Token, postQuantum bool) (_ ecdh.KeyExchanger, reason string) {
 	key, err := ceremony.Exchange(t, postQuantum)
 	if err != nil {
@@ -38,7 +38,7 @@ func exchangeOf(t hsm.Token, postQuantum bool) (_ ecdh.KeyExchanger, reason stri
 	return key, ""
 }
 
-// reportHybridKey has this node's ML-KEM key published, unless the state has it. It never blocks.
+// reportHybridKey publishes this node's ML-KEM key in the background, unless the state already has it. It never blocks.
 func (k *Keeper) reportHybridKey(s *fsm.State) {
 	if k.lacksHybridKey(s) {
 		k.plane.Once(&k.publishingKey, func(ctx context.Context) {
@@ -55,7 +55,7 @@ func (k *Keeper) lacksHybridKey(s *fsm.State) bool {
 	return member && s.FeatureLevel() >= fsm.PostQuantumLevel && (own == nil || !bytes.Equal(own.Key, self.Hybrid.Key))
 }
 
-// publishHybridKey returns when the state has the key.
+// publishHybridKey proposes this node's ML-KEM key, and returns when the state has it.
 func (k *Keeper) publishHybridKey(ctx context.Context) error {
 	// A node that replays the log may have signed the record of a removed node with the same name. It then signs again.
 	s := k.plane.State()
@@ -76,7 +76,8 @@ func (k *Keeper) publishHybridKey(ctx context.Context) error {
 	return k.plane.Tell(ctx, fsm.PublishHybridKey{Node: k.plane.Node, Key: *k.hybridKey.Load()})
 }
 
-// Commit records a custodian's commitment. Below fsm.PostQuantumLevel it drops their recipient, which their program sends in any case.
+// Commit records a custodian's commitment. Below fsm.PostQuantumLevel it drops their post-quantum recipient, which
+// their program sends at every level.
 func (k *Keeper) Commit(ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.CommitEntropy) (fsm.Ceremony, uint64, error) {
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ActionOf(cmd), fsm.Resource{})
 	switch {
@@ -97,7 +98,7 @@ func introduced(c fsm.Ceremony) []fsm.EntropyCommitment {
 	return slices.DeleteFunc(c.Undealt(), func(e fsm.EntropyCommitment) bool { return e.Recipient == "" })
 }
 
-// dealLate publishes the share of one of them.
+// dealLate publishes the share of the first newcomer that introduced() lists.
 func (k *dealer) dealLate(ctx context.Context, c fsm.Ceremony, d *dealing) {
 	who := introduced(c)[0]
 	k.mu.Lock()

@@ -7,7 +7,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
-// Mode says what a node needs after a restart: the setting seal.
+// Mode is the value of the setting seal. It says what a node needs in order to unseal after a restart.
 type Mode string
 
 // The modes.
@@ -20,10 +20,10 @@ const (
 // Mode returns this process's mode, which never changes.
 func (k *Keeper) Mode() Mode { return k.cfg.Mode }
 
-// openSealed decrypts a share. A custodian who was shown a node's mode encrypts for that mode, so that the share is of no use after
-// the setting has changed. The reason is empty if the share opens.
+// openSealed decrypts a share. A custodian who was shown a node's mode encrypts for that mode, so that the share
+// is useless after the setting has changed. The reason is empty if the share opens.
 func openSealed(key ecdh.KeyExchanger, info ceremony.Info, sealed []byte, mode Mode) (_ []byte, reason string) {
-	for _, shown := range []Mode{mode, "", Ceremony, Peers, Persistent} { // "": the custodian's program was shown none
+	for _, shown := range []Mode{mode, "", Ceremony, Peers, Persistent} { // "": the custodian's program was shown no mode
 		info.SealMode = string(shown)
 		share, err := ceremony.OpenAtNode(key, info, sealed)
 		if err != nil {
