@@ -14,11 +14,11 @@ import (
 	"github.com/conclave-vault/conclave/vault/guard"
 )
 
-// Every protocol may bring a ciphertext that Vault's API made. This file turns it into the request that Vault's API would make of it,
-// before anything is authorised, so that grants and approvals see the same use by either route. Only prefixes choose the format.
+// A ciphertext that Vault's API made can arrive by any protocol. This file converts it into the request that Vault's API would make, before
+// anything is authorised, so that grants and approvals see the same use by either route. Only prefixes choose the format.
 
-// recognise validates a ciphertext, finds its key, and removes Vault's text form if it has that.
-// The content of the text form is bare, unless it begins with the key's header.
+// recognise validates a ciphertext, finds its key, and decodes Vault's text form if the ciphertext has that form.
+// The decoded content is a bare ciphertext, unless it begins with the key's header.
 func (cr *Crypto) recognise(ctx context.Context, req guard.Request, in Ciphertext) (Ciphertext, *fsm.Key, error) {
 	var bare *Bare
 	if version, body, ok := vaulttext.Parse(in.Bytes); ok {

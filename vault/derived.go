@@ -18,7 +18,7 @@ const (
 	derivationData    = "associated_data"
 )
 
-// derivedUse is one use of such a key.
+// derivedUse holds the inputs of one use of a derived key.
 type derivedUse struct {
 	key       guard.Deriver
 	info, aad []byte

@@ -15,20 +15,21 @@ import (
 )
 
 const (
-	// importKeyLife is how long an import key waits for its material: enough to carry a file to the machine that has it, and to the
-	// officer who brings it.
+	// importKeyLife is how long an import key waits for its material. That is long enough to carry a file to the
+	// machine that has the material, and then to the officer who imports it.
 	importKeyLife = time.Hour
-	// maxImportKeys bounds those that wait for their material in one token: each costs memory there and seconds of a processor.
+	// maxImportKeys bounds the unused import keys in one token, because each costs memory there and seconds of CPU time.
 	maxImportKeys = 16
-	// spareImportKeys more may wait, each for an identity that has no other here, so that one caller cannot keep everybody from importing.
-	// Each administrator has one beyond that, because they may have to import a stolen key in order to report it.
+	// spareImportKeys is how many more import keys may wait, each for an identity that has no other on this node, so
+	// that one caller cannot keep everybody from importing. Each administrator can have one import key even beyond
+	// that, because they may have to import a stolen key in order to report it.
 	spareImportKeys = 48
-	// maxOutcomes bounds the used ones that are remembered, some 5 KiB each; the oldest is forgotten first.
+	// maxOutcomes bounds the used import keys that are remembered, at about 5 KiB each. The oldest is forgotten first.
 	maxOutcomes = 1000
 )
 
-// ImportKey is what a client wraps material to. Its private half is in the token of Node only, for one import of Name with Algorithm; an
-// open one has no Algorithm, and takes any key.
+// ImportKey is the key to which a client wraps material. Its private key is only in the token of Node, and serves
+// one import of Name with Algorithm. An open import key has no Algorithm, and accepts any key.
 type ImportKey struct {
 	ID        string        `cbor:"id"` // NODE/UUID
 	Node      fsm.NodeID    `cbor:"node"`
@@ -42,7 +43,7 @@ type ImportKey struct {
 	Warning   string        `cbor:"-"`                   // set if a soft token holds it although the cluster has a device
 }
 
-// fits refuses material that is certain to fail, before the import key is spent on it.
+// fits refuses material whose import is certain to fail, before the import key is spent on it.
 func (k ImportKey) fits(q importQuery) error {
 	if q.Form != "" && q.Form != k.Form {
 		return fmt.Errorf("%w: the import key takes the form %s, but the material is wrapped as %s; wrap it again with that hash "+
@@ -54,26 +55,26 @@ func (k ImportKey) fits(q importQuery) error {
 	return nil
 }
 
-// importKeys are those of this node: in memory only, so a restart or a seal order ends them.
+// importKeys holds this node's import keys. They are only in memory, so they are lost when the node is restarted or sealed.
 type importKeys struct {
 	mu   sync.Mutex
 	held map[string]*heldImport
 }
 
-// heldImport is one, before its import and after it: the outcome stays until it expires, so that a client who lost the answer gets it by
-// the same request.
+// heldImport is an import key on this node, before and after its import. The outcome is kept until the import key
+// expires, so that a client who lost the answer gets it by repeating the request.
 type heldImport struct {
 	ImportKey
 	owner    policy.Principal
 	key      hsm.ImportKey
 	deadline time.Time // by the monotonic clock: the wall clock may be set back
-	used     bool      // with importKeys.mu: it waits no more
+	used     bool      // guarded by importKeys.mu; it no longer waits for material
 
 	mu      sync.Mutex // one import at a time
 	request fsm.RequestID
 	asked   [sha256.Size]byte // what that request was for
 	outcome *imported
-	failure string // why it has none
+	failure string // why there is no outcome
 }
 
 func (k *importKeys) full(owner fsm.Actor) error {
@@ -97,7 +98,7 @@ func (k *importKeys) roomLocked(owner fsm.Actor) error {
 	return nil
 }
 
-// spend makes room for another one.
+// spend marks an import key as used, which makes room for a new import key. Beyond maxOutcomes it forgets the oldest used key.
 func (k *importKeys) spend(h *heldImport) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -129,7 +130,7 @@ func (k *importKeys) put(h *heldImport) error {
 	return nil
 }
 
-// find gives the import key of a query to whom it was made for, and for what.
+// find returns the import key that a query names, if it was made for that caller and, unless it is open, for that name and algorithm.
 func (k *importKeys) find(q importQuery, now time.Time) (*heldImport, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -145,7 +146,7 @@ func (k *importKeys) find(q importQuery, now time.Time) (*heldImport, error) {
 	return h, nil
 }
 
-// open is the newest open one that waits for its owner's material; zero if there is none.
+// open returns the owner's newest open import key that still waits for material, or the zero value.
 func (k *importKeys) open(_ context.Context, owner fsm.Actor) (newest ImportKey, _ error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -157,7 +158,7 @@ func (k *importKeys) open(_ context.Context, owner fsm.Actor) (newest ImportKey,
 	return newest, nil
 }
 
-// drop destroys those that are to go.
+// drop removes and destroys the import keys for which gone returns true.
 func (k *importKeys) drop(gone func(*heldImport) bool) {
 	k.mu.Lock()
 	var dropped []*heldImport
@@ -173,7 +174,7 @@ func (k *importKeys) drop(gone func(*heldImport) bool) {
 	}
 }
 
-// forgetImportKeys destroys what expired, and on a sealed node everything.
+// forgetImportKeys destroys the expired import keys, or all import keys if the node is sealed.
 func (ks *Keys) forgetImportKeys() {
 	sealed, now := !ks.seal.Holds(), time.Now()
 	ks.imports.drop(func(h *heldImport) bool { return sealed || !now.Before(h.deadline) })

@@ -20,7 +20,7 @@ func (ks *Keys) receive(ctx context.Context, q importQuery, w Wrapped) (imported
 		return made, err
 	}
 	warnings, err := ks.tryOnOthers(ctx, made, q.Algorithm)
-	for _, warning := range warnings { // some clients show none
+	for _, warning := range warnings { // logged too, because some clients show no warnings
 		ks.plane.Logger.Warn("a key to be imported was not tried on every node", "key", q.Name, "err", warning)
 	}
 	if w.Warnings != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// Tried is what a change of a key would lead to.
+// Tried is the outcome of a dry run of a change to a key.
 type Tried struct {
 	Refused error
 	Needs   fsm.Needs
@@ -19,8 +19,8 @@ type Tried struct {
 	NeedsOverride string
 }
 
-// Check tries a change on a copy of the state, for whoever may see the key.
-// A refusal is an answer and no error: nobody has attempted anything.
+// Check tries a change on a copy of the state, for any caller who may see the key. It returns a refusal in
+// Tried.Refused rather than as an error, because nobody has attempted the change.
 func (ks *Keys) Check(ctx context.Context, c policy.Principal, cmd fsm.ChangeKey) (Tried, error) {
 	s, err := ks.plane.CurrentFor(ctx, c, fsm.ListKeys, fsm.Resource{})
 	if err == nil {
@@ -34,7 +34,7 @@ func (ks *Keys) Check(ctx context.Context, c policy.Principal, cmd fsm.ChangeKey
 	}
 	out := Tried{Refused: policy.Authorize(s, c, fsm.ActionOf(cmd), s.Concerned(cmd)), Index: s.Applied()}
 	if out.Refused == nil && s.DependsOnUses(cmd) != nil {
-		_ = ks.plane.CollectUses(ctx, cmd) // the order itself does not wait for a missing node either
+		_ = ks.plane.CollectUses(ctx, cmd) // the real command does not wait for a missing node either
 		if s, err = ks.plane.Current(ctx); err != nil {
 			return Tried{}, err
 		}

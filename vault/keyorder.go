@@ -24,7 +24,7 @@ type sortValue struct {
 // unplanned sorts after every date.
 const unplanned = fsm.Time(math.MaxInt64)
 
-// keyOrders has the values of KeyFilter.OrderBy.
+// keyOrders maps each value of KeyFilter.OrderBy to the function that gives a key's sort value.
 var keyOrders = map[string]func(*fsm.State, *fsm.Key) sortValue{
 	"name":      func(*fsm.State, *fsm.Key) sortValue { return sortValue{} }, // the name breaks every tie
 	"state":     func(_ *fsm.State, k *fsm.Key) sortValue { return sortValue{text: k.PrimaryVersion().State.String()} },
@@ -60,8 +60,8 @@ var keyOrders = map[string]func(*fsm.State, *fsm.Key) sortValue{
 	},
 }
 
-// position is a place in a sorted list. As a page token it carries its own values, so the next page does not depend on that key
-// any more, and an invented token reveals nothing about a key that the caller may not read.
+// position is a key's position in a sorted list. A page token carries the sort values themselves, so the next page does not
+// depend on that key any more, and an invented token reveals nothing about a key that the caller may not read.
 type position struct {
 	sortValue
 	name fsm.KeyName
@@ -74,7 +74,7 @@ func (p position) compare(o position) int {
 	return cmp.Compare(p.name, o.name)
 }
 
-// token puts the text last, because only that can contain a colon.
+// token encodes the position as a page token. The text comes last, because it is the only part that can contain a colon.
 func (p position) token(order string) string {
 	return fmt.Sprintf("%s:%d:%s:%s", order, int64(p.at), p.name, p.text)
 }
@@ -136,8 +136,8 @@ func (f KeyFilter) sorted(ctx context.Context, s *fsm.State, now fsm.Time, c pol
 	return page, nil
 }
 
-// eachMatch visits all keys that the caller may read and the filter chooses. As in scan, rights are checked first, except for what
-// the caller can read in the log anyway: names and states. Visit must not keep the key (see State.Walk).
+// eachMatch visits all keys that the caller may read and the filter chooses. As in scan, rights are checked before the filter,
+// except for names and states if the caller can read them in the log anyway. visit must not retain the key (see State.Walk).
 func (f KeyFilter) eachMatch(ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, visit func(*fsm.Key)) error {
 	named, perhaps := f.named(), policy.Sieve(s, c, fsm.ReadKey)
 	readsLog, looked := policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil, 0

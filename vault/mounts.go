@@ -22,9 +22,9 @@ func (ks *Keys) Mount(ctx context.Context, c policy.Principal, folder string) (*
 	return m, s.Applied(), nil
 }
 
-// MountSwitches returns the part of a folder's record that decides how a request of Vault's API is handled, or nil. Every such
-// request asks this, also for keys whose class works without a quorum, so it reads this node's state with or without a lease.
-// A change of a mount is acknowledged only when every serving node has it.
+// MountSwitches returns the part of a folder's record that decides how a request of Vault's API is handled, or
+// nil. Every such request calls it, even for keys whose class works without a quorum, so it reads this node's
+// state with or without a lease. A change of a mount is acknowledged only when every serving node has it.
 func (ks *Keys) MountSwitches(ctx context.Context, c policy.Principal, folder string) (*fsm.Mount, uint64, error) {
 	if err := ks.plane.AuthorizeHere(ctx, c, fsm.ListKeys); err != nil {
 		return nil, 0, err
@@ -44,8 +44,8 @@ func switchesOf(m *fsm.Mount) *fsm.Mount {
 	return &fsm.Mount{Folder: m.Folder, Path: m.Path, Disabled: m.Disabled, NoUpsert: m.NoUpsert, Options: options}
 }
 
-// Mounts lists a page of the records whose paths begin with prefix, as far as the caller has rights in their folders. The page token
-// is the folder at which the page begins.
+// Mounts lists a page of the records whose paths begin with prefix, and in whose folders the caller has rights.
+// The page token is the folder at which the page begins.
 func (ks *Keys) Mounts(ctx context.Context, c policy.Principal, prefix, from string) (page []*fsm.Mount, next string, _ uint64, _ error) {
 	const pageSize = 1000
 	if err := ks.plane.Authorize(ctx, c, fsm.ListKeys, fsm.Resource{}); err != nil {

@@ -7,14 +7,14 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 )
 
-// silentLooks is how often in a row the scheduler must find the log silent before it believes that the cluster is down.
+// silentLooks is how many consecutive checks must find the log silent before the scheduler concludes that the cluster is down.
 const silentLooks = 60
 
-// outages tells a silence of the log in which the cluster was down from a jump of the clocks. Only the scheduler uses it.
+// outages distinguishes a silence of the log in which the cluster was down from a jump of the clocks. Only the scheduler uses it.
 type outages struct {
 	down     fsm.Time // when this process started, or last saw the cluster down
 	reported fsm.Time // the beginning of the last outage that it has reported
-	silent   int      // looks
+	silent   int      // consecutive checks that found the log silent
 }
 
 func (o *outages) watch(s *fsm.State, now fsm.Time) {
@@ -34,7 +34,8 @@ func (o *outages) last(s *fsm.State, now fsm.Time) (fsm.Silence, bool) {
 	return silence, silence.From.After(o.reported) && silence.From.Before(o.down)
 }
 
-// report makes published successors wait again. The leader calls it before it activates any of them.
+// report restarts the wait of published successors after an outage, because relying parties could not fetch them
+// during it. The leader calls it before it activates any successor.
 func (o *outages) report(ctx context.Context, plane *control.Plane) error {
 	silence, unreported := o.last(plane.State(), plane.Clock.Stamp(ctx))
 	if !unreported {

@@ -49,7 +49,7 @@ func (o ownSecrets) request(op fsm.Action) guard.Request {
 	return guard.Request{Caller: o.keys.plane.Self(o.keys.plane.State()), Op: op, Name: o.kind.name}
 }
 
-// inside is for a result that stays in the node: the caller's connection is not its way out.
+// inside returns a context for a result that stays in the node, so that the guard does not treat the caller's connection as its exit.
 func inside(ctx context.Context) context.Context { return context.WithValue(ctx, guard.ExitKey, false) }
 
 // makeOwn makes one of the cluster's own AES keys when it is first needed.

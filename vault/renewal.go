@@ -10,7 +10,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// Calls between nodes, for a leader that is sealed or drained. No key has a standing order until every node knows them.
+// These are calls between nodes, which a leader makes if it is sealed or drained. No key can have a standing order
+// until every node knows these calls.
 const (
 	kindRenew     = "renew-ca"
 	kindPublishes = "publishes-crl"
@@ -58,7 +59,8 @@ func (sc *scheduler) mayRenew(ctx context.Context, s *fsm.State, d fsm.Due) erro
 	return err
 }
 
-// mayTakeOver keeps a CA's successor waiting while it has an obstacle, or no node can sign its CRL, as in a sealed cluster.
+// mayTakeOver returns an error, which keeps a CA's successor waiting, while the successor has an obstacle or no
+// node can sign its CRL, as in a sealed cluster.
 func (sc *scheduler) mayTakeOver(ctx context.Context, s *fsm.State, d fsm.Due) error {
 	k := s.KeyRecord(fsm.KeyName(d.Subject))
 	next, certified := s.Issuers().Of(fsm.KeyName(d.Subject)).Chain(d.Version)

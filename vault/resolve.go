@@ -14,9 +14,9 @@ import (
 // Resolved is what a protocol must know of a key to use it, and to say in its own terms why a use was refused.
 type Resolved struct {
 	Key *fsm.Key
-	// Enabled: the primary version is active, and nothing else stops it.
+	// Enabled reports that the primary version is active, and that nothing else prevents its use.
 	Enabled bool
-	// Supported are the uses that fit the key, as grants name them. Permitted are those of them that the caller has the right to.
+	// Supported lists the uses that fit the key, as grants name them. Permitted lists the supported uses that the caller has the right to.
 	Supported, Permitted []fsm.Action
 	Index                uint64
 }
@@ -38,7 +38,7 @@ func (ks *Keys) Resolve(ctx context.Context, c policy.Principal, name fsm.KeyNam
 			return r, nil
 		}
 	}
-	s, err := ks.plane.Current(ctx) // before a refusal, as for a use
+	s, err := ks.plane.Current(ctx) // as with a use, only a current state may refuse
 	if err != nil {
 		return Resolved{}, err
 	}
