@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// Timeouts around disk work grow with the measured fsyncs. None of them bounds a lease, or the wait for one.
+// Timeouts around disk work grow with the measured fsync latency. None of these timeouts bounds a lease or the wait for a lease.
 const (
-	// commitFsyncs is the most that a commit takes: two on the leader and two on a follower, each behind another write.
+	// commitFsyncs is the most fsyncs that a commit waits for: two on the leader and two on a follower, each queued behind another write.
 	commitFsyncs = 8
 	// electionFsyncs covers a vote on the candidate and then on a voter, at seven fsyncs each, with a margin.
 	electionFsyncs = 20
@@ -15,15 +15,15 @@ const (
 	longestFsync = 5 * time.Second
 )
 
-// fsync is the latency of this node's disk for timeouts. Unlike Fitness, it follows a single slow look: a timeout that
-// is too long costs little.
+// fsync returns the latency of this node's disk, for use in timeouts. Unlike Fitness, it rises after a single slow probe, because a timeout
+// that is too long costs little.
 func (p *parts) fsync() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return min(max(p.latency, p.syncs[diskLooks-1]), longestFsync)
 }
 
-// fsyncOf is the latency that a member last reported; 0 if it reports none, like a node of release 0.4.
+// fsyncOf returns the fsync latency that a member last reported. It returns 0 for a member that reports none, as in release 0.4.
 func (n *Node) fsyncOf(id NodeID) time.Duration {
 	if id == n.cfg.ID {
 		return n.parts.fsync()
@@ -36,8 +36,8 @@ func (n *Node) fsyncOf(id NodeID) time.Duration {
 	return 0
 }
 
-// quorumFsync is the latency of the slowest disk that a majority needs, among the voters that answer, and if the given
-// number of the fastest are lost. A slow minority thus lengthens no timeout of the others.
+// quorumFsync returns the fsync latency of the slowest disk that a majority needs, among the voters that answer probes. lost is
+// the number of fastest voters to treat as gone. A slow minority therefore does not lengthen the timeouts of the other nodes.
 func (n *Node) quorumFsync(lost int) time.Duration {
 	voters, reports := n.Voters(), n.reports()
 	var all []time.Duration

@@ -8,24 +8,24 @@ import (
 )
 
 const (
-	// longestElection caps the election timeout, and mostFailures the count of failed elections that double it.
+	// longestElection caps the election timeout. Each failed election doubles that timeout, and mostFailures caps their count.
 	longestElection, mostFailures = time.Minute, 7
 	// forgetFailure is how long a leader must last for one failed election to be forgotten.
 	forgetFailure = 30 * time.Second
 )
 
-// election is what a node has seen of its latest term. An election has failed if its term ends without a known leader.
-// A pre-vote starts no term, so a node that is cut off counts no failures.
+// election records what a node has seen of its latest term. An election has failed if its term ends without a known leader. A pre-vote
+// starts no term, so a node that is cut off counts no failures.
 type election struct {
 	term      uint64
 	open      bool      // no leader of the term is known yet
 	entered   time.Time // when the node entered the term
-	led       time.Time // when it last knew a leader
+	led       time.Time // when the node last knew a leader
 	failed    int
-	calmSince time.Time // since when there was a leader, and no failure was forgotten
+	calmSince time.Time // the start of the present period with a leader; it restarts when a failure is forgotten
 }
 
-// observe takes in the node's term, and whether it knows that term's leader.
+// observe records the node's term, and whether the node knows that term's leader.
 func (e *election) observe(term uint64, led bool, now time.Time) {
 	if term > e.term {
 		if e.open {
@@ -38,7 +38,7 @@ func (e *election) observe(term uint64, led bool, now time.Time) {
 		e.calmSince = now
 		return
 	}
-	// A quick success shows that the failures had another cause than slowness. They must not add up on a poor network.
+	// A quick success shows that slowness did not cause the failures. They are dropped, so that they do not add up on a poor network.
 	for e.open && e.failed > 0 && LAN().Election<<e.failed > 4*now.Sub(e.entered) {
 		e.failed--
 	}
@@ -53,7 +53,7 @@ type elections struct {
 	latest election
 }
 
-// election brings the record up to date, and returns it. A term counts from when the node begins to write it.
+// election updates the node's election record, and returns it. A term counts from when the node begins to write it to disk.
 func (n *Node) election() election {
 	n.elections.mu.Lock()
 	defer n.elections.mu.Unlock()
@@ -66,34 +66,34 @@ func (n *Node) election() election {
 	return *e
 }
 
-// lengthen returns the election timeout after some failures, with fsyncs of a given latency.
+// lengthen returns the election timeout that allows for the given number of failed elections and for the given fsync latency.
 func lengthen(base time.Duration, failed int, fsync time.Duration) time.Duration {
 	return max(base, min(max(base<<failed, electionFsyncs*fsync), longestElection))
 }
 
-// electionTimeout is for raft's next election. Raft reads it the moment that it gives up on a leader or an election, so
-// it assumes that the leader is lost, and that an open election fails.
+// electionTimeout returns the timeout for raft's next election. Raft reads the timeout at the moment when it gives up on a leader or an
+// election. The result therefore assumes that the leader is lost, and that an open election fails.
 func (n *Node) electionTimeout() time.Duration {
 	e, lost := n.election(), 0
 	if e.open {
 		e.failed++
 	}
-	if time.Since(e.led) < n.silence() { // after that, the probes show who is left
+	if time.Since(e.led) < n.silence() { // later, the probes show which voters are left
 		lost = 1
 	}
 	return lengthen(n.timers().Election, e.failed, max(n.parts.fsync(), n.quorumFsync(lost)))
 }
 
-// electionTimer follows raft's timer, which keeps the timeout that it was started with. After a split vote, healthy
-// nodes would otherwise wait up to two minutes because of a disk that they have since found they do not need.
+// electionTimer tracks raft's election timer, which keeps the timeout that it was started with. Without a restart of that timer, healthy
+// nodes could wait up to two minutes after a split vote, because of a slow disk that they no longer need.
 type electionTimer struct {
 	longest time.Duration // the longest timeout that the timer may be running with
-	term    uint64        // in which it was last restarted
+	term    uint64        // the term in which the timer was last restarted
 }
 
-// restarts takes in the present timeout, and reports whether the timer must start again with it. That is so when the
-// usual timeout returns, or once in a term when the timeout has halved. If every fall counted, disks of varying speed
-// could keep the timer from ever expiring.
+// restarts records the present timeout, and reports whether the timer must start again with it. The timer restarts when the timeout is back
+// at its usual value, and once per term when the timeout has halved. If every decrease restarted the timer, disks of varying speed could
+// keep it from ever expiring.
 func (t *electionTimer) restarts(timeout, usual time.Duration, term uint64) bool {
 	t.longest = max(t.longest, timeout)
 	returned := timeout == usual && t.longest > usual
@@ -105,9 +105,9 @@ func (t *electionTimer) restarts(timeout, usual time.Duration, term uint64) bool
 	return true
 }
 
-// disturbs reports whether a request is a pre-vote that would end a slow election before its time. While the votes are
-// being written, the voters' own timers run out, and raft would let each of them split the vote or start another term.
-// The candidate itself may start again once, because it may not have known how slow the disks are.
+// disturbs reports whether a request is a pre-vote that would cut a slow election short. While the votes are being written, the voters' own
+// timers run out, and raft would let each voter split the vote or start another term. The candidate itself may start again once, because it
+// may not have known how slow the disks are.
 func (t *raftTransport) disturbs(rpc raft.RPC) bool {
 	switch q := rpc.Command.(type) {
 	case *raft.RequestVoteRequest:

@@ -12,15 +12,15 @@ import (
 const prepareEvery = 10 * time.Second
 
 // failover replaces a lost leader across sites sooner than raft would. Raft's followers notice the loss after one to three heartbeat
-// timeouts, each at its own moment, and a split vote costs another election timeout. The probes show at once that nobody reaches the
+// timeouts, each at its own moment, and a split vote costs another election timeout. The probes show at once that no member reaches the
 // leader, and which voter has the longest log. That voter starts the election, as if the leader had handed over to it.
 //
 // Raft is safe whenever an election starts, and its own timers remain the fallback.
 type failover struct {
 	node     *Node
-	leader   NodeID    // the last one that this node followed
-	term     uint64    // in which it did; 0 once this node has tried to end that term
-	prepared time.Time // when prepare last ran
+	leader   NodeID    // the last leader that this node followed
+	term     uint64    // that leader's term; 0 once this node has tried to end the term
+	prepared time.Time // when prepare() last ran
 }
 
 func (f *failover) loop(ctx context.Context) error {
@@ -47,10 +47,10 @@ func (n *Node) campaign(ctx context.Context) {
 	}
 }
 
-// quiet is for how long nothing has come from the leader's machine; 0 if there is no leader to replace.
+// quiet returns how long this node has heard nothing from the leader's machine. It returns 0 if there is no leader to replace.
 func (f *failover) quiet() time.Duration {
 	n := f.node
-	term := n.Term() // before the leader, so that it is never later than that leader's
+	term := n.Term() // read before the leader, so that it is never later than that leader's term
 	if leader, known := n.Leader(); known {
 		f.leader, f.term = leader, term
 	}
@@ -62,15 +62,15 @@ func (f *failover) quiet() time.Duration {
 	return min(link.quiet(), time.Since(*link.asked.Load()), n.transport.Load().silent(r))
 }
 
-// prepare opens the connections that an election and the first write after it need. Each would otherwise cost two or three round trips,
-// in which another voter's timer could split the vote.
+// prepare opens the connections that an election and the first write after it need. Opening a connection during the election would cost two
+// or three round trips, in which another voter's timer could split the vote.
 func (f *failover) prepare(ctx context.Context) {
 	n := f.node
 	own, err := standingOf(n)
 	if err != nil {
 		return
 	}
-	preparing := &n.teller.all // shutdown waits for it after closing raft's connections, which no context ends
+	preparing := &n.teller.all // raft's connections ignore contexts, so shutdown closes them and then waits for this group
 	for _, s := range n.servers() {
 		if s.Suffrage != raft.Voter || s.ID == n.self || nodeOf(s.ID) == f.leader || n.links.lost(nodeOf(s.ID)) {
 			continue
@@ -90,8 +90,9 @@ func (f *failover) prepare(ctx context.Context) {
 	}
 }
 
-// chosen reports whether this node is the one to replace the leader: no member that it hears reaches that leader or knows a later term, the
-// voters among them are a majority, and none of those would be a better leader.
+// chosen reports whether this node should replace the leader. It looks at the members that answer its probes. No such
+// member may reach the leader or know a later term. The voters among them must form a majority with this node, and none
+// of these voters may be a better candidate.
 func (f *failover) chosen(silence time.Duration) bool {
 	n := f.node
 	standing, err := standingOf(n)
@@ -107,7 +108,7 @@ func (f *failover) chosen(silence time.Duration) bool {
 			continue
 		}
 		_, reaches := p.report.Hears[f.leader]
-		// A node of release 0.3 does not say whom it reaches.
+		// A node of release 0.3 does not say which members it reaches, so it may still reach the leader.
 		if reaches || p.report.Distance == unreported || p.report.Term > own.Term {
 			return false
 		}
@@ -128,7 +129,7 @@ func (r linkReport) compare(other linkReport) int {
 		other.Fitness.compare(r.Fitness), cmp.Compare(r.Rank, other.Rank))
 }
 
-// header names this node in a message of raft.
+// header returns the header that identifies this node in a raft message.
 func (n *Node) header() raft.RPCHeader {
 	wire := n.wire.Load()
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.self), Addr: wire.EncodePeer(n.self, wire.LocalAddr())}

@@ -8,11 +8,11 @@ import (
 )
 
 const (
-	// lookPeriod is the time between two looks at the disk and the device. It is no round number, so that a periodic
-	// fault does not always fall between two looks, and below handoverPeriod (see escapeLooks).
+	// lookPeriod is the time between two probes ("looks") of the disk and the HSM device. It is not a round number, so that a periodic
+	// fault does not always fall between two looks. It is below handoverPeriod (see escapeLooks).
 	lookPeriod = 2900 * time.Millisecond
-	// A disk is slow if slowLooks of the last diskLooks took slowSync, and stalled if stalledLooks took stalledSync.
-	// A busy machine delays some fsyncs that much, but not most of them for half a minute.
+	// A disk is slow if slowLooks of the last diskLooks fsyncs took at least slowSync. It is stalled if stalledLooks of them took at least
+	// stalledSync. A busy machine delays some fsyncs that much, but not most fsyncs for half a minute.
 	slowSync, stalledSync              = 100 * time.Millisecond, time.Second
 	diskLooks, slowLooks, stalledLooks = 12, 8, 4
 	// muchFaster is the factor by which another disk must be faster to be worth a handover.
@@ -25,15 +25,15 @@ const (
 	firstProbation, longestProbation = time.Minute, time.Hour
 )
 
-// Fitness is how well a node's parts work, by its own probes and work. It affects who leads and who relays, and never
-// a lease or a vote. The zero value is fit, and stands for a node of release 0.4 or older.
+// Fitness says how well a node's disk, HSM device and links work, judged by the node's own probes and work. It affects which node leads and
+// which node relays, but never a lease or a vote. The zero value is fit, and also stands for a node of release 0.4 or older.
 type Fitness struct {
 	DiskLatency time.Duration // of an fsync, over the last half minute; one that is still under way counts
 	DiskSlow    bool
 	DiskStalled bool // the disk is so slow, or hangs, that a quorum should not depend on it; implies DiskSlow
 	DeviceFails bool // the device does not sign, hangs, or comes and goes, so the node cannot rely on new connections
-	// FaultyLinks counts the links that are relayed or impaired. Either end may be at fault, so these links order
-	// the nodes but make none unfit.
+	// FaultyLinks counts the links that are relayed or impaired. Either end may be at fault, so the count ranks the nodes
+	// but makes no node unfit.
 	FaultyLinks uint32
 }
 
@@ -58,8 +58,8 @@ func (f Fitness) compare(other Fitness) int {
 	return cmp.Or(cmp.Compare(f.grade(), other.grade()), cmp.Compare(f.FaultyLinks, other.FaultyLinks))
 }
 
-// relieves reports whether the node is so much fitter than a leader that it should take over. It never holds in both
-// directions, nor between nodes that are about equally sick.
+// relieves reports whether the node is so much fitter than a leader that it should take over. It is never true in both directions, nor
+// between nodes that are about equally unfit.
 func (f Fitness) relieves(leader Fitness) bool {
 	if f.DiskStalled || f.grade() >= leader.grade() {
 		return false
@@ -67,14 +67,14 @@ func (f Fitness) relieves(leader Fitness) bool {
 	return leader.DeviceFails || leader.DiskLatency >= max(slowSync, muchFaster*f.DiskLatency)
 }
 
-// backsRelief reports whether the node counts towards the majority of an unfit leader's successor. A new leader needs
-// new connections, and so working devices. If its majority needs a disk as slow as the leader's, every commit still
-// waits, and a successor of release 0.4 times out before it gets that vote.
+// backsRelief reports whether the node counts towards the majority that an unfit leader's successor needs. A new leader needs new
+// connections, and therefore working devices. If its majority includes a disk as slow as the old leader's, every commit still waits, and a
+// successor of release 0.4 times out before it gets that node's vote.
 func (f Fitness) backsRelief(leader Fitness) bool {
 	return !f.DeviceFails && (f.grade() < leader.grade() || muchFaster*f.DiskLatency < leader.DiskLatency)
 }
 
-// Fitness returns this node's own.
+// Fitness returns the fitness of this node.
 func (n *Node) Fitness() Fitness {
 	f := n.parts.fitness()
 	for _, l := range n.Links() {
@@ -94,8 +94,8 @@ func (n *Node) MemberFitness() map[NodeID]Fitness {
 	return all
 }
 
-// shutOut reports whether the fault of the links is at this node's end: all that answer are impaired, in one direction
-// or the other. Like a failing device, that would keep a restarted node from its leader.
+// shutOut reports whether this node's end of the links is at fault: every link that answers is impaired, in one direction or the other.
+// Like a failing device, such a fault would keep a restarted node from reaching its leader.
 func (n *Node) shutOut(own Fitness, reports map[NodeID]linkReport) bool {
 	for _, r := range reports {
 		if _, heard := r.Hears[n.cfg.ID]; heard || r.Distance == unreported {
@@ -105,7 +105,7 @@ func (n *Node) shutOut(own Fitness, reports map[NodeID]linkReport) bool {
 	return true
 }
 
-// reports returns the members' answers to the probes, as far as they describe the present.
+// reports returns the members' latest answers to the probes, and leaves out answers that are out of date.
 func (n *Node) reports() map[NodeID]linkReport {
 	all, silence := map[NodeID]linkReport{}, n.silence()
 	n.links.mu.Lock()
@@ -118,7 +118,7 @@ func (n *Node) reports() map[NodeID]linkReport {
 	return all
 }
 
-// parts judges the looks at this node's disk and device (selfprobe.go).
+// parts judges the health of this node's disk and HSM device from the results of their probes (selfprobe.go).
 type parts struct {
 	mu           sync.Mutex
 	syncs        [diskLooks]time.Duration // the latest is last
@@ -171,7 +171,7 @@ func (p *parts) strike() {
 	}
 }
 
-// sickness outlasts its evidence, so that a part that comes and goes stays unfit.
+// sickness marks a disk or a device as unfit. It lasts beyond the last bad look, so that a part with an intermittent fault stays unfit.
 type sickness struct {
 	until           time.Time
 	calm, probation time.Duration

@@ -14,7 +14,7 @@ var errNoHeartbeat = errors.New("the follower has not answered within the heartb
 // trip there. It sends raft's heartbeats in the background, and reports success while the follower has answered within Timers.Heartbeat.
 // A new leader gets the same help while it opens connections, and while a follower's disk may still be busy with the election.
 //
-// Raft uses these answers only to decide when to step down, and for VerifyLeader. Neither commits, nor leases, nor ReadIndex rest on them.
+// Raft uses these answers only to decide when to step down, and for VerifyLeader. Commits, leases and ReadIndex do not depend on them.
 type heartbeats struct {
 	*raftTransport
 	timers  func() Timers
@@ -27,7 +27,7 @@ type heartbeats struct {
 
 type contact struct {
 	began    time.Time // when the term's first message was sent
-	answered time.Time // or began
+	answered time.Time // when the follower last answered; equal to began until it does
 	busy     bool      // a heartbeat is under way
 }
 
@@ -37,8 +37,8 @@ func (h *heartbeats) AppendEntries(
 ) error {
 	timers, c := h.timers(), h.contact(id, q.Term)
 	settling := heartbeat(q) && time.Since(c.began) < h.node.raftDiskTime(nodeOf(id))
-	// Each end of a new connection may wait one Heartbeat for a silent member's word on the other end: see inquire.
-	// On a link that is too long for the timers, help would only make leases and alerts come and go.
+	// Each end of a new connection may wait one Heartbeat for a silent member to vouch for the other end: see inquire. A link that is too
+	// long for the timers gets no such help, which would only make leases and alerts flap.
 	connecting := time.Since(c.began) < 2*timers.Heartbeat && h.node.links.roundTrip(nodeOf(id)) <= Distant
 	if background := timers.acrossSites() || settling || connecting; !heartbeat(q) || !background {
 		return h.answered(c, h.raftTransport.AppendEntries(id, addr, q, r))
@@ -76,7 +76,7 @@ func (h *heartbeats) contact(id raft.ServerID, term uint64) *contact {
 	return h.contacts[id]
 }
 
-// answered notes the outcome of a message, and returns it.
+// answered records the time of the follower's answer if err is nil. It returns err.
 func (h *heartbeats) answered(c *contact, err error) error {
 	if err == nil {
 		h.mu.Lock()

@@ -11,13 +11,13 @@ import (
 // LeaseChange is what a leader wants the state to record about the length of serving leases.
 type LeaseChange struct {
 	To lease.Length // Long, Shortening or Short
-	// Shortened goes with Short: the index of Config.LeaseLength after which the leader waited for the long leases.
+	// Shortened is set if To is Short. It is the index, from Config.LeaseLength, after which the leader waited out the long leases.
 	Shortened uint64
 	Reason    string
 }
 
-// Length returns the length of serving leases, and how long a restriction waits at most for a node that is lost with one. Below feature
-// level 3 both follow from this node's last grant.
+// Length returns the length of serving leases, and the longest time that a restriction waits for a lost node that holds a lease. Below
+// feature level 3, both values follow from this node's last grant.
 func (l *Leases) Length() (length, wait time.Duration) {
 	granted, _ := l.cfg.LeaseLength()
 	outstanding := lease.Long
@@ -30,7 +30,7 @@ func (l *Leases) Length() (length, wait time.Duration) {
 	return l.cfg.Lease.Of(granted), l.cfg.Lease.W(l.cfg.Lease.Of(outstanding))
 }
 
-// lengths is how a new table of this node chooses the length of its grants.
+// lengths returns the functions by which a new lease table of this node chooses the length of its grants.
 func (l *Leases) lengths() lease.Lengths {
 	all := lease.Lengths{ShortTerm: l.holder.ShortTerm(), State: func() lease.Length {
 		length, _ := l.cfg.LeaseLength()
@@ -42,8 +42,8 @@ func (l *Leases) lengths() lease.Lengths {
 	return all
 }
 
-// allSetFar reports whether every other member is set to WAN(). Any of them may run release 0.3 when it leads next, and then waits only for
-// the lease of its own setting.
+// allSetFar reports whether every other member is set to WAN(). Any member may run release 0.3 when it leads next, and would then wait only
+// for the lease length of its own setting.
 func (l *Leases) allSetFar() bool {
 	members := l.cfg.Members()
 	l.node.links.mu.Lock()
@@ -60,8 +60,8 @@ func (l *Leases) allSetFar() bool {
 	return true
 }
 
-// notePatience learns the setting of a node of release 0.3, which reports none, from the deadline of its renewal. That is 0.56 s with the
-// short lease and 1.9 s with the long one, and delays can only shorten it.
+// notePatience infers the setting of a node of release 0.3, which does not report it, from the deadline of the node's renewal. The deadline
+// is 0.56 s with the short lease and 1.9 s with the long lease, and delays can only shorten it.
 func (l *Leases) notePatience(ctx context.Context, from NodeID) {
 	deadline, limited := ctx.Deadline()
 	l.node.links.mu.Lock()
@@ -71,7 +71,7 @@ func (l *Leases) notePatience(ctx context.Context, from NodeID) {
 	}
 }
 
-// lengthLoop has the state's lease length follow the round trips, while this node leads.
+// lengthLoop adjusts the lease length in the replicated state to the round trips, while this node leads.
 func (l *Leases) lengthLoop(ctx context.Context) error {
 	for pause(ctx, probePeriod) {
 		change, wanted := l.wantedLength()
@@ -90,10 +90,11 @@ func (l *Leases) lengthLoop(ctx context.Context) error {
 	return nil
 }
 
-// wantedLength gives the same answer on every leader, so that unequal settings do not make the length follow the leadership.
+// wantedLength returns the change of lease length that is due, if any. It gives the same answer on every leader, so that unequal settings
+// do not make the length change with the leader.
 func (l *Leases) wantedLength() (LeaseChange, bool) {
 	table := l.table()
-	length, shortened := l.cfg.LeaseLength() // before the table is asked: its answer must be about this index
+	length, shortened := l.cfg.LeaseLength() // read before the table is asked, whose answer must be about this index
 	if table == nil || length == lease.Unrecorded || l.cfg.ChangeLease == nil || len(l.cfg.Members()) == 0 {
 		return LeaseChange{}, false
 	}
@@ -108,7 +109,7 @@ func (l *Leases) wantedLength() (LeaseChange, bool) {
 	return LeaseChange{To: lease.Short, Shortened: shortened}, length == lease.Shortening && table.LongExpired()
 }
 
-// complete reports whether there is a link for each other member. A node that has just started has none yet.
+// complete reports whether there is a link to each other member. A node that has just started has no links yet.
 func (l *links) complete(members int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -17,27 +17,27 @@ import (
 const (
 	// Distant is the round trip above which two nodes are in different sites.
 	Distant = 10 * time.Millisecond
-	// remote is the round trip from which LAN() does not work. No busy machine explains it, so a short measurement of it is enough.
+	// remote is the round trip at which the LAN() timers stop working. Load alone cannot cause it, so a short measurement is enough.
 	remote = 50 * time.Millisecond
 	// probePeriod is the time between two probes of a member. Across sites it is half as long, because a cut must be noticed in time.
 	probePeriod = 500 * time.Millisecond
-	// silentProbes is after how many periods without an answer a link is silent. Across sites, that is 1.5 s.
+	// silentProbes is the number of probe periods without an answer after which a link is silent. Across sites, that is 1.5 s.
 	silentProbes = 6
-	// A round trip is the lowest of some samples, because load and retransmissions only ever add to it.
+	// The round trip is estimated as the lowest of several samples, because load and retransmissions can only add to it.
 	firstSamples, recentSamples, keptSamples = 3, 30, 240
 )
 
 // Link is what this node knows of the path to another member.
 type Link struct {
 	To        NodeID
-	RoundTrip time.Duration // of the direct path; 0 until it is measured. A silent link keeps its last value
+	RoundTrip time.Duration // measured on the direct path; 0 until then. A silent link keeps its last value
 	Steady    bool          // RoundTrip rests on enough samples to act on it
 	Silent    bool          // the direct path does not answer now
-	Impaired  bool          // the direct path answers, but fails its trials, and no device explains that
+	Impaired  bool          // the direct path answers but fails its trials, and neither node's HSM is failing
 	Via       NodeID        // the member that relays this node's connections; empty if they are direct, or no member can
 }
 
-// linkReport answers a probe. A node of release 0.3 answers without one, which leaves the zero value.
+// linkReport is the answer to a probe. A node of release 0.3 sends no report, which leaves the zero value.
 type linkReport struct {
 	Distance distance
 	// Hears lists the members that the node reaches directly and could relay to, with their round trips.
@@ -49,7 +49,7 @@ type linkReport struct {
 	Fsync    time.Duration // see parts.fsync
 }
 
-// links probes every other member on a direct connection. It needs no leader, and nothing that it learns has authority over a lease.
+// links probes every other member on a direct connection. It needs no leader, and its results never decide whether a lease is valid.
 type links struct {
 	node   *Node
 	probes *pool
@@ -113,8 +113,8 @@ func (n *Node) probeEvery() time.Duration {
 // silence is how long a member may leave probes unanswered before its link counts as cut.
 func (n *Node) silence() time.Duration { return silentProbes * n.probeEvery() }
 
-// loop probes the members, and acts on what the probes have shown. A probe does not wait for the one before: a sudden delay then
-// interrupts the answers only once, and TCP notices a lost packet by the next one.
+// loop probes the members, and acts on the results. A probe does not wait for the previous probe. A sudden delay therefore interrupts the
+// answers only once, and TCP notices a lost packet when the next probe is sent.
 func (l *links) loop(ctx context.Context) error {
 	defer l.endTrials()
 	var probing sync.WaitGroup
@@ -135,7 +135,7 @@ func (l *links) loop(ctx context.Context) error {
 	}
 }
 
-// follow keeps one peerLink for each other member, and returns them.
+// follow adds and removes links so that there is one peerLink for each other member, and returns all links.
 func (l *links) follow(members []raft.Server) []*peerLink {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -166,7 +166,7 @@ func (l *links) peer(id NodeID) *peerLink {
 	return l.peers[id]
 }
 
-// roundTrip is that of the path to a member, through its relay if it has one; 0 until it is measured.
+// roundTrip returns the round trip to a member, through its relay if it has one. It returns 0 until the path is measured.
 func (l *links) roundTrip(id NodeID) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -193,7 +193,7 @@ func (l *links) longest() (longest time.Duration) {
 	return longest
 }
 
-// lost reports whether a member is silent, with no relay to it.
+// lost reports whether a member is silent and no relay reaches it.
 func (l *links) lost(id NodeID) bool {
 	silence := l.node.silence()
 	l.mu.Lock()
@@ -242,8 +242,8 @@ func (s *peerServer) probe(ctx context.Context, _ *nothing) (*answer[linkReport]
 	return answered(ctx, report, err)
 }
 
-// hears is linkReport.Hears. A member that has only just returned is left out, so that nobody relays to it while direct connections are
-// still being made.
+// hears returns the value for linkReport.Hears. It leaves out a member that has only just returned, so that no node relays to that member
+// while direct connections are still being made.
 func (l *links) hears(silence time.Duration) map[NodeID]time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -256,7 +256,7 @@ func (l *links) hears(silence time.Duration) map[NodeID]time.Duration {
 	return all
 }
 
-// sample takes in the time of one probe.
+// sample records the duration of one probe, and updates the round trip.
 func (p *peerLink) sample(took time.Duration) {
 	p.samples = append(p.samples[max(0, len(p.samples)+1-keptSamples):], max(took, time.Microsecond))
 	if len(p.samples) < firstSamples {
@@ -269,8 +269,8 @@ func (p *peerLink) sample(took time.Duration) {
 
 func (p *peerLink) steady() bool { return len(p.samples) >= recentSamples }
 
-// quiet is for how long the direct path has not answered.
+// quiet returns how long the direct path has not answered.
 func (p *peerLink) quiet() time.Duration { return time.Since(*p.answered.Load()) }
 
-// fresh reports whether the peer's report describes the present.
+// fresh reports whether the peer's report is recent enough to act on.
 func (p *peerLink) fresh(silence time.Duration) bool { return time.Since(p.reported) < silence/2 }

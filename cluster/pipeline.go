@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// messagesPerRoundTrip is the highest rate of messages with entries: see gap.
+	// messagesPerRoundTrip is the highest rate of messages with entries: see pipeline.gap.
 	messagesPerRoundTrip = 32
 	// pipelineAppends and pipelineNotices bound the unanswered messages with and without entries.
 	pipelineAppends, pipelineNotices = messagesPerRoundTrip + 8, 2 * messagesPerRoundTrip
-	// raftInFlight is so large that the library's own queues never fill. Blocking on them is what deadlocks its pipeline.
+	// raftInFlight is so large that the raft library's own queues never fill. Its pipeline deadlocks when it blocks on those queues.
 	raftInFlight = pipelineAppends + pipelineNotices + 2
 )
 
@@ -22,9 +22,10 @@ var errPipelineEnded = errors.New("the pipeline has ended")
 
 // pipeline sends entries and commits to a distant follower on one connection, without waiting for the answer to each message.
 //
-// It reads the log itself. Raft's requests only wake it, because raft sends one batch for each new write, whatever its size and however
-// much is left. Raft counts as replicated what the answered requests contain, and those are the requests that were really sent. After any
-// failure, raft goes on with AppendEntries from the last answered entry, and then opens a new pipeline.
+// The pipeline reads the log itself, and raft's requests only wake it. The reason is that raft sends one batch for each
+// new write, whatever the batch's size and however much of the log is left to send. Raft counts the entries of the
+// answered requests as replicated, and it is given the requests that were really sent. After any failure, raft goes on
+// with AppendEntries from the last answered entry, and then opens a new pipeline.
 type pipeline struct {
 	node      *Node
 	transport *raftTransport
@@ -90,7 +91,8 @@ func (p *pipeline) Close() error {
 	return p.wire.Close()
 }
 
-// send returns when the pipeline cannot go on. Each message continues the one before, and the first continues at next.PrevLogEntry.
+// send sends messages until the pipeline fails or is closed. Each message continues the previous message, and the first
+// continues at next.PrevLogEntry.
 func (p *pipeline) send(next raft.AppendEntriesRequest) {
 	r, err := p.node.running()
 	if err != nil {
@@ -140,8 +142,8 @@ func (p *pipeline) send(next raft.AppendEntriesRequest) {
 	}
 }
 
-// gap is the pause after a message with entries, in which the next batch gathers. It grows with the time that messages spend in a queue,
-// so that a follower with a slow disk gets fewer and larger ones.
+// gap returns the pause after a message with entries, during which the next batch accumulates. The pause grows with the time that messages
+// spend in a queue, so that a follower with a slow disk gets fewer and larger batches.
 func (p *pipeline) gap(roundTrip time.Duration) time.Duration {
 	queued := time.Duration(p.took.Load()) - roundTrip
 	return max(roundTrip/messagesPerRoundTrip, min(queued, roundTrip)/3)
@@ -172,7 +174,7 @@ func (p *pipeline) read(first, last uint64) (entries []*raft.Log, _ error) {
 	return entries, nil
 }
 
-// receive hands the answers to raft, which closes the pipeline after the first that is not a success.
+// receive passes the follower's answers to raft, which closes the pipeline after the first unsuccessful answer.
 func (p *pipeline) receive() {
 	for success := true; success; {
 		var answer raft.AppendFuture = unanswered{}
@@ -198,7 +200,7 @@ func (p *pipeline) receive() {
 	}
 }
 
-// unanswered is a request that had no success.
+// unanswered is the raft.AppendFuture of a request that failed or got no answer.
 type unanswered struct{}
 
 func (unanswered) Error() error                          { return errPipelineEnded }

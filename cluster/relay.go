@@ -13,7 +13,7 @@ import (
 // change them, and the two ends prove their keys to each other as on a direct connection. A relay can delay or drop messages, as any
 // network can, so no rule of Raft or of the leases depends on it.
 
-// maxRelayed bounds the connections that one member has relayed: some for each of the members that it cannot reach.
+// maxRelayed bounds the connections that this node relays for one member. It allows several for each peer that the member cannot reach.
 const maxRelayed = 8 * maxConnsPerPeer
 
 var errNoRelay = errors.New("cluster: this node relays only to members that it reaches")
@@ -28,7 +28,7 @@ func (n *Node) serveRelay(ctx context.Context) error {
 			return nil //nolint:nilerr // the queue fails only when it is closed
 		}
 		relaying.Go(func() {
-			defer func() { _ = conn.Close() }() // the caller sees that it is closed
+			defer func() { _ = conn.Close() }() // the dialling member sees the closed connection
 			if err := n.relay(ctx, conn); err != nil {
 				n.log.Debug("a connection was not relayed", "err", err)
 			}
@@ -87,7 +87,7 @@ func readName(from io.Reader) (NodeID, error) {
 	return "", fmt.Errorf("%w: the name is too long", errNoRelay)
 }
 
-// provedAddr is the address at which a member answers this node directly; empty if it does not.
+// provedAddr returns the address at which a member answers this node directly, or "" if the member does not answer.
 func (l *links) provedAddr(id NodeID) string {
 	silence := l.node.silence()
 	l.mu.Lock()

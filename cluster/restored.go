@@ -42,7 +42,7 @@ func (p *restorePoint) restored() error {
 	return nil
 }
 
-// match spares a request that continues the snapshot the comparison with the log, which may not have the snapshot's last entry.
+// match makes raft skip the log comparison for a request that continues the snapshot, because the log may lack the snapshot's last entry.
 func (p *restorePoint) match(q *raft.AppendEntriesRequest) {
 	if s := p.snapshot.Load(); s != nil && q.PrevLogEntry == s.Index && q.PrevLogTerm == s.Term {
 		q.PrevLogEntry, q.PrevLogTerm = 0, 0

@@ -15,7 +15,8 @@ import (
 // directAgain is how long a direct link must work before connections return to it. Each change of route closes the connections.
 const directAgain = 10 * time.Second
 
-// route is one way to a member. Leaving it closes its connections and ends its dials, which would otherwise wait for their timeouts.
+// route is one path to a member, direct or through a relay. Leaving a route closes its connections and cancels its dials, which would
+// otherwise wait for their timeouts.
 type route struct {
 	via   NodeID // empty: direct
 	left  chan struct{}
@@ -27,7 +28,7 @@ func newRoute(via NodeID) *route {
 	return &route{via: via, left: make(chan struct{}), conns: make(map[*routeConn]struct{})}
 }
 
-// keep adds a connection to the route, or reports that the route was left.
+// keep adds a connection to the route. It returns false if the route has been left.
 func (p *route) keep(c *routeConn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -51,8 +52,8 @@ func (p *route) leave() {
 // routeConn is a connection below TLS that this node has dialed.
 type routeConn struct {
 	net.Conn
-	route  *route    // nil: it belongs to none
-	direct *peerLink // told of what arrives; nil if the connection is relayed
+	route  *route    // nil if the connection belongs to no route
+	direct *peerLink // the link that notes when bytes arrive; nil if the connection is relayed
 }
 
 func (c *routeConn) Read(b []byte) (int, error) {
@@ -109,7 +110,7 @@ func (l *links) chooseRoutes(silence time.Duration) {
 	}
 }
 
-// detour returns the round trip to a member through a relay, and whether that relay reaches it now. The lock is held.
+// detour returns the round trip to a member through a relay, and whether that relay reaches the member now. The caller holds l.mu.
 func (l *links) detour(via, to NodeID, silence time.Duration) (time.Duration, bool) {
 	relay := l.peers[via]
 	if relay == nil || via == to || !relay.fresh(silence) || relay.trials.impaired() {
@@ -119,8 +120,8 @@ func (l *links) detour(via, to NodeID, silence time.Duration) (time.Duration, bo
 	return relay.roundTrip + onward, hears
 }
 
-// bestRelay returns the fittest relay to a member, and among equals the one with the shortest detour; or otherwise if
-// there is none. The lock is held.
+// bestRelay returns the fittest relay to a member. Among equally fit relays, it prefers the shortest detour. If no relay reaches the
+// member, it returns the argument otherwise. The caller holds l.mu.
 func (l *links) bestRelay(to, otherwise NodeID, silence time.Duration) NodeID {
 	var best NodeID
 	var shortest time.Duration
@@ -176,7 +177,7 @@ func (l *links) routeTo(to raft.Server) *route {
 }
 
 // firstRoute returns the direct route to a machine that this node does not probe yet. A new member is dialed before its first probe, and
-// those connections must be closed at a cut like any other. The lock is held.
+// these early connections must also be closed when the link is cut. The caller holds l.mu.
 func (l *links) firstRoute(id raft.ServerID) *route {
 	if l.unprobed[id] == nil {
 		l.unprobed[id] = newRoute("")
@@ -189,7 +190,7 @@ func (n *Node) dialDirect(ctx context.Context, proto string, to raft.Server) (ne
 	return n.dialOn(ctx, nil, proto, to)
 }
 
-// dialOn connects to a member directly. The connection belongs to a route, unless that is nil.
+// dialOn connects to a member directly. The connection joins the given route, unless the route is nil.
 func (n *Node) dialOn(ctx context.Context, on *route, proto string, to raft.Server) (net.Conn, error) {
 	conn, addr, err := dialAny(ctx, n.addresses(to), func(ctx context.Context, addr string) (net.Conn, error) {
 		var raw *routeConn
@@ -204,7 +205,8 @@ func (n *Node) dialOn(ctx context.Context, on *route, proto string, to raft.Serv
 		if err != nil {
 			return nil, err
 		}
-		raw.direct = n.links.found(to, addr) // only now: whoever else answers at that address says nothing about the member
+		// Only after the handshake: bytes from another host at that address must not count as the member's answer.
+		raw.direct = n.links.found(to, addr)
 		return conn, nil
 	})
 	if err != nil {
@@ -212,7 +214,7 @@ func (n *Node) dialOn(ctx context.Context, on *route, proto string, to raft.Serv
 		return nil, err
 	}
 	n.members.places.note(machineIn(to.ID), addr)
-	n.port.known.note(hostOf(conn.RemoteAddr())) // it is going to dial from there, too
+	n.port.known.note(hostOf(conn.RemoteAddr())) // the member will also dial this node from that host
 	return conn, nil
 }
 
@@ -224,7 +226,8 @@ func (c *routeConn) join() (net.Conn, error) {
 	return c, nil
 }
 
-// found notes where a member has proved its key, and returns its link; nil if this node does not probe that machine.
+// found records the address at which a member has proved its key. It returns the member's link, or nil if this node does
+// not probe that machine.
 func (l *links) found(to raft.Server, addr string) *peerLink {
 	l.mu.Lock()
 	defer l.mu.Unlock()

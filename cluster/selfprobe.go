@@ -19,8 +19,8 @@ type look struct {
 	err  error
 }
 
-// keepProbing passes one look to note in every lookPeriod. A probe cannot be cancelled, so it runs in a goroutine that
-// spawn starts, and the next probe does not begin until it has returned.
+// keepProbing runs probe repeatedly, and passes one look to the function note in every lookPeriod. A probe cannot be cancelled, so it runs
+// in a goroutine that spawn starts. The next probe does not begin until the previous probe has returned.
 func keepProbing(ctx context.Context, spawn func(func()), probe func() error, note func(look)) {
 	var began time.Time // zero while no probe is under way
 	returned := make(chan look, 1)
@@ -47,7 +47,7 @@ func keepProbing(ctx context.Context, spawn func(func()), probe func() error, no
 
 // probeDevice signs with the node's key, as every new connection does.
 func (n *Node) probeDevice(ctx context.Context) error {
-	digest := sha256.Sum256([]byte("conclave/v1/fitness")) // no message of any protocol
+	digest := sha256.Sum256([]byte("conclave/v1/fitness")) // this text is not a message of any protocol
 	sign := func() error {
 		_, err := n.cfg.Key.Sign(rand.Reader, digest[:], crypto.SHA256)
 		return err
@@ -88,7 +88,7 @@ func (n *Node) probeDisk(ctx context.Context) error {
 	return nil
 }
 
-// syncScratch returns a function that writes and syncs a file without a name. It shares no lock with raft's writes.
+// syncScratch returns a function that writes and syncs an unlinked file. That function shares no lock with raft's writes.
 func (d *disk) syncScratch(dir string) func() error {
 	var scratch *os.File
 	return func() (err error) {

@@ -17,14 +17,14 @@ const (
 	queueTime = 250 * time.Millisecond
 	// longestRoundTrip keeps a queue in the network, which lengthens the measured round trip, from enlarging the window further.
 	longestRoundTrip = 500 * time.Millisecond
-	// stallTime is for how long, beyond two round trips, a follower may make no progress and still hold writers back. It outlasts a
-	// retransmission, because the entries of even a short moment without a limit can take a thin link many seconds.
+	// stallTime is how long, beyond two round trips, a follower may make no progress and still hold writers back. It outlasts a
+	// retransmission, because even a short moment without throttling can admit entries that take a slow link many seconds.
 	stallTime = time.Second
-	// Writes up to smallWrite, such as a symmetric key or a wallet's signature, go before larger ones. Even hundreds of them fit a thin link
-	// within maxSmallDelay. Both delays are bounded, so that no follower can stop the cluster's writes.
+	// Writes of up to smallWrite bytes, such as a symmetric key or a wallet's signature, go before larger writes. Even a slow link carries
+	// hundreds of them within maxSmallDelay. Both delays are bounded, so that no follower can stop the cluster's writes.
 	smallWrite                   = 2 << 10
 	maxSmallDelay, maxLargeDelay = 2500 * time.Millisecond, 10 * time.Second
-	// maxOwed bounds the entries that are remembered for one follower. So many are far beyond any window that matters.
+	// maxOwed bounds the unconfirmed entries that are remembered for one follower. That many entries exceed any window that matters.
 	maxOwed = 8192
 )
 
@@ -36,7 +36,7 @@ type throttle struct {
 	mu       sync.Mutex
 	term     uint64
 	backlogs map[NodeID]*backlog // in that term
-	admitted int                 // bytes of the writes that were let through, and have not ended
+	admitted int                 // bytes of the writes that were admitted and have not finished
 	waiting  []*throttled        // in the order of admission
 }
 
@@ -53,10 +53,10 @@ type backlog struct {
 	owedSize  int
 	receipts  []receipt // the latest is last
 	received  int       // the sum of the receipts
-	// credit lets writers have half of what a follower confirms while it is beyond its window, as after an outage. It catches up with
-	// the other half, and writers do not wait for all of that.
+	// credit lets writers use half of the bytes that a follower confirms while its backlog exceeds its window, as after an outage. The
+	// follower catches up with the other half, and writers need not wait until it has caught up.
 	credit       int
-	heard, moved time.Time // when it last answered, and when it last confirmed an entry or owed none
+	heard, moved time.Time // when the follower last answered, and when it last confirmed an entry or owed none
 }
 
 type owedEntry struct {
@@ -108,7 +108,7 @@ func (n *Node) Throttle(ctx context.Context, size int) (done func(), err error) 
 	return done, nil
 }
 
-// change runs f under the lock, and then admits the writes that fit. The followers' heartbeats call it often enough to notice a stall.
+// change runs f under the lock, and then admits the writes that fit. Heartbeats call it often enough to notice a stalled follower.
 func (t *throttle) change(f func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -136,7 +136,7 @@ func (t *throttle) reserve(size int) bool {
 	return true
 }
 
-// committed is told of each command that this leader has committed, throttled or not.
+// committed records a command that this leader has committed. It is called for every command, throttled or not.
 func (t *throttle) committed(index uint64, size int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -154,9 +154,9 @@ func (t *throttle) committed(index uint64, size int) {
 	}
 }
 
-// confirmed is told of each message that a follower has accepted.
+// confirmed records a message that a follower has accepted.
 func (t *throttle) confirmed(by NodeID, q *raft.AppendEntriesRequest) {
-	var roundTrip time.Duration // 0: the follower holds nobody back
+	var roundTrip time.Duration // 0 means that this follower does not hold writers back
 	if heartbeat(q) {
 		roundTrip = t.node.servingAt(by)
 	}

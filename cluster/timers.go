@@ -11,10 +11,11 @@ import (
 
 // Timers of raft. A node uses LAN() or WAN(), whichever fits the round trips, unless Config.Timers overrides that.
 type Timers struct {
-	Heartbeat   time.Duration // a follower that hears nothing for so long asks for votes
-	Election    time.Duration // a candidate without a result for so long asks again; ≥ Heartbeat
-	LeaderLease time.Duration // a leader without contact to a majority for so long steps down; ≤ Heartbeat
-	Commit      time.Duration // followers hear of a commit that nothing follows after so long, or when they wait for it (tell.go)
+	Heartbeat   time.Duration // a follower that hears nothing for this long asks for votes
+	Election    time.Duration // a candidate without a result for this long asks again; ≥ Heartbeat
+	LeaderLease time.Duration // a leader without contact to a majority for this long steps down; ≤ Heartbeat
+	// Commit is how soon followers learn of a commit that no other entry follows. A follower that waits for it learns sooner (tell.go).
+	Commit time.Duration
 }
 
 // LAN is for nodes in one site.
@@ -25,8 +26,8 @@ func LAN() Timers {
 	}
 }
 
-// WAN is for sites with round trips of up to 400 ms. Raft sends a heartbeat after at most a fifth of Heartbeat, which must stay below
-// the shortest LeaderLease that these timers can meet (see raftTimers).
+// WAN is for sites with round trips of up to 400 ms. Raft sends a heartbeat after at most a fifth of Heartbeat. That interval must stay
+// below the shortest LeaderLease that these timers can be combined with (see raftTimers).
 func WAN() Timers {
 	return Timers{
 		Heartbeat: 2 * time.Second, Election: 2 * time.Second,
@@ -36,19 +37,19 @@ func WAN() Timers {
 
 func (t Timers) acrossSites() bool { return t.Heartbeat > LAN().Heartbeat }
 
-// distance is what a node's own setting or measurements say about the cluster's extent. A larger value wins over a smaller one.
+// distance is how far apart the cluster's nodes are, by one node's setting or measurements. When nodes disagree, the larger value wins.
 type distance uint8
 
 const (
-	unreported distance = iota // by a node of release 0.3, or by one that has not answered
-	near                       // all of its links are steadily short, or it is set to LAN()
+	unreported distance = iota // the node runs release 0.3, or has not answered
+	near                       // all of the node's links are steadily short, or it is set to LAN()
 	undecided                  // too few samples, or a round trip just below Distant, which must not make the lease flap
 	seemsFar                   // a link is long by its first samples: enough for timers, which are cheap to change
 	far                        // a link is steadily long
-	setFar                     // it is set to WAN()
+	setFar                     // the node is set to WAN()
 )
 
-// distance is this node's own.
+// distance returns the distance that this node's own setting or measurements give.
 func (n *Node) distance() distance {
 	switch set := n.cfg.Timers; {
 	case set.acrossSites():
@@ -72,7 +73,7 @@ func (n *Node) distance() distance {
 	return d
 }
 
-// extent is the largest distance that any member has reported, and that member. A member that has not reported is undecided.
+// extent returns the largest distance that any member has reported, and that member. A member without a report counts as undecided.
 func (n *Node) extent() (distance, NodeID) {
 	largest, by := n.distance(), n.cfg.ID
 	n.links.mu.Lock()
@@ -92,7 +93,7 @@ func (n *Node) extent() (distance, NodeID) {
 // AcrossSites reports whether this node uses the longer timers now.
 func (n *Node) AcrossSites() bool { return n.timers().acrossSites() }
 
-// timers are those that fit the distance. Slow disks and failed elections change only raftTimers.
+// timers returns the timers that fit the distance. Slow disks and failed elections change only raftTimers.
 func (n *Node) timers() Timers {
 	switch {
 	case n.cfg.Timers != Timers{}:
@@ -106,11 +107,11 @@ func (n *Node) timers() Timers {
 // connectTime bounds the wait for a connection to a node.
 func (n *Node) connectTime() time.Duration { return min(4*n.timers().Heartbeat, handshakeTimeout) }
 
-// answerTime bounds the wait for an answer that a node gives at once, such as a grant or a fence. It is below two periods of the lease
-// that fits the timers, so that one lost message costs one renewal and not the lease.
+// answerTime bounds the wait for an answer that a node gives at once, such as a grant or a fence. It is less than twice
+// Node.patience, so that a lost message costs one renewal and not the lease.
 func (n *Node) answerTime() time.Duration { return n.patience() * 3 / 2 }
 
-// patience is an eighth of the lease that fits the timers.
+// patience returns an eighth of the lease length that goes with the present timers.
 func (n *Node) patience() time.Duration {
 	if n.AcrossSites() {
 		return n.cfg.Lease.Of(lease.Long) / 8
@@ -118,14 +119,14 @@ func (n *Node) patience() time.Duration {
 	return n.cfg.Lease.Period()
 }
 
-// raftTimers are the timers as raft must have them now.
+// raftTimers returns the timers that raft must use now.
 func (n *Node) raftTimers() Timers {
 	t := n.timers()
 	if n.cfg.Timers == (Timers{}) {
-		// Raft cannot reload this one, and it must not exceed any Heartbeat. Across sites, heartbeats.go makes up the difference.
+		// Raft cannot reload LeaderLease, which must not exceed any Heartbeat. Across sites, heartbeats.go makes up the difference.
 		t.LeaderLease = LAN().Heartbeat
 	}
-	t.Election = max(t.Election, n.electionTimeout()) // heartbeats wait for no disk
+	t.Election = max(t.Election, n.electionTimeout()) // only Election grows, because heartbeats do not wait for a disk
 	switch {
 	case n.behind.Load():
 		t.Heartbeat, t.Election = never, never
@@ -144,7 +145,9 @@ func (n *Node) fitTimers() error {
 	extent, _ := n.extent()
 	length, _ := n.cfg.LeaseLength()
 	distant := extent >= seemsFar || length == lease.Long
-	if length == lease.Unrecorded { // the lease cannot follow, and the short one does not outlast a failover with the longer timers
+	// If the state cannot record a length, the lease stays short. A short lease does not outlast a failover with the longer timers, so they
+	// are used only where the short timers cannot work.
+	if length == lease.Unrecorded {
 		distant = n.links.longest() > remote
 	}
 	if n.distant.Swap(distant) != distant && n.cfg.Timers == (Timers{}) {

@@ -42,7 +42,8 @@ func (n *Node) transferTo(ctx context.Context, to NodeID) error {
 
 	var successor raft.Server
 	for began := time.Now(); successor.ID == ""; {
-		// A write that is under way may still extend the log. A stuck state machine answers none, and must not prevent the transfer.
+		// A write that is under way may still extend the log. The wait for such writes is bounded, because a stuck state machine never
+		// answers them, and must not prevent the transfer.
 		if n.transfer.writes.Load() == 0 || time.Since(began) > limit/2 {
 			successor = n.successor(to, term, r.LastIndex())
 		}
@@ -74,9 +75,9 @@ func (n *Node) transferTo(ctx context.Context, to NodeID) error {
 	return nil
 }
 
-// askToTakeOver uses the probes' connection, which is open and never busy. Raft's transport dials if its connections are
-// in use, as they mostly are across sites, and a leader whose device fails cannot complete a handshake.
-// That transport remains for a successor that answers no probes, or whose release lacks the method (0.5 and earlier).
+// askToTakeOver asks the successor to start an election. It uses the probes' connection, which is open and never busy. Raft's transport
+// dials if its connections are in use, as they mostly are across sites, and a leader whose device fails cannot complete a handshake. That
+// transport is the fallback for a successor that answers no probes, or whose release lacks the method (0.5 and earlier).
 func (n *Node) askToTakeOver(ctx context.Context, successor raft.Server, term uint64) error {
 	id := nodeOf(successor.ID)
 	if _, answers := n.reports()[id]; answers {
@@ -102,9 +103,9 @@ func (s *peerServer) takeOver(ctx context.Context, term *uint64) (*answer[nothin
 	return answered(ctx, nothing{}, ctx.Err())
 }
 
-// successor returns a voter that has answered lately and has the log up to last; the zero value if there is none. If a name is given, only
-// that voter is considered. The fittest comes first. Equally fit voters take turns, so that two leaders do not hand over
-// to each other without end.
+// successor returns a voter that has answered recently and has the log up to index last, or the zero value if there is no such voter. If a
+// name is given, only that voter is considered. The fittest voter is preferred. Equally fit voters take turns, so that two leaders do not
+// hand over to each other without end.
 func (n *Node) successor(name NodeID, term, last uint64) raft.Server {
 	servers := n.servers()
 	after := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == n.self }) + 1

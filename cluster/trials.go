@@ -30,11 +30,11 @@ var errTrialSize = errors.New("cluster: the trial is too large")
 
 // trials is the state of one link's trials. It is guarded by links.mu.
 type trials struct {
-	began  time.Time // the last round
-	kept   *pool     // the last new connection that passed; nil before the first
-	opened time.Time // when it passed; zero if a new one is due at once
-	// Rounds count as failed from their start, so that a timeout delays nothing.
-	failed  int    // rounds since the link last passed all that was due
+	began  time.Time // when the last round began
+	kept   *pool     // the last new connection that passed a trial; nil before the first
+	opened time.Time // when that connection passed; zero if a new connection is due at once
+	// A round counts as failed from its start until it passes, so that a trial that hangs does not delay the verdict.
+	failed  int    // rounds since the link last passed every trial that was due
 	stalled int    // rounds since any direct connection carried a trial
 	relay   NodeID // a member through which a trial has passed since the link failed
 }
@@ -49,7 +49,7 @@ func (t *trials) keep(conn *pool) {
 	t.kept = conn
 }
 
-// startTrials begins a round on a link if one is due. A silent link needs none.
+// startTrials begins a round of trials on a link if a round is due. A silent link needs no trials.
 func (l *links) startTrials(ctx context.Context, p *peerLink, running *sync.WaitGroup) {
 	silence := l.node.silence()
 	l.mu.Lock()
@@ -84,7 +84,7 @@ func (l *links) startTrials(ctx context.Context, p *peerLink, running *sync.Wait
 	}
 }
 
-// tryNew dials one address, or all of the member's if addr is empty.
+// tryNew runs a trial on a new connection. It dials addr, or all of the member's addresses if addr is empty.
 func (l *links) tryNew(ctx context.Context, p *peerLink, addr string) {
 	n := l.node
 	conn := trialConn(func(ctx context.Context, to raft.Server) (net.Conn, error) {
@@ -120,8 +120,8 @@ func (l *links) tryKept(ctx context.Context, p *peerLink, conn *pool, size int) 
 	}
 }
 
-// tryRelay comes before a change of route. If the fault is in a node, such as a lost HSM, no relay helps, and the change would close the
-// only connections that still work.
+// tryRelay runs a trial through a relay, before the route changes to that relay. If the fault is in a node, such as a lost HSM, no relay
+// helps, and a change of route would close the only connections that still work.
 func (l *links) tryRelay(ctx context.Context, p *peerLink, via NodeID) {
 	conn := trialConn(func(ctx context.Context, to raft.Server) (net.Conn, error) {
 		return l.node.dialThrough(ctx, newRoute(via), protoNode, to)
@@ -162,7 +162,7 @@ func (*peerServer) trial(ctx context.Context, padding *[]byte) (*answer[[]byte],
 	return answered(ctx, *padding, nil)
 }
 
-// doubt has the next round open a new connection to a member, because a dial has failed.
+// doubt makes the next round of trials open a new connection to a member. It is called when a dial has failed.
 func (l *links) doubt(id NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -178,7 +178,7 @@ func (l *links) impaired(id NodeID) bool {
 	return l.peers[id] != nil && l.peers[id].trials.impaired()
 }
 
-// endTrials closes the kept connections. No trial is running.
+// endTrials closes the kept connections. The caller ensures that no trial is running.
 func (l *links) endTrials() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -187,9 +187,9 @@ func (l *links) endTrials() {
 	}
 }
 
-// isSidelined reports whether none of this node's links carries full-size messages, while another voter reaches a majority without it.
-// Such a node must not lead: its heartbeats would arrive and prevent an election, and its entries would not. It waits two rounds longer
-// than a relay does, so that the others' reports show a fault that they share.
+// isSidelined reports whether none of this node's links carries full-size messages, while another voter reaches a majority without this
+// node. Such a node must not lead: its heartbeats would arrive and prevent an election, but its entries would not arrive. The verdict takes
+// two rounds longer than the switch to a relay, so that the other members' reports can show whether they share the fault.
 func (l *links) isSidelined() bool {
 	silence, voters := l.node.silence(), l.node.Voters()
 	l.mu.Lock()

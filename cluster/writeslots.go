@@ -16,8 +16,8 @@ const (
 	slowCommit = 128 * time.Millisecond
 )
 
-// takeWriteSlot waits for a slot, in the order of arrival. After maxSmallDelay the write proceeds without one, so that
-// stuck writes cannot stop the others. The only error is that of ctx.
+// takeWriteSlot waits for a slot, in the order of arrival. After maxSmallDelay the write proceeds without a slot, so that stuck writes
+// cannot stop other writes. It fails only if ctx ends.
 func (n *Node) takeWriteSlot(ctx context.Context) (release func(), err error) {
 	shares := int64(slotShares * slowCommit / max(n.CommitTime(), slowCommit))
 	limited, cancel := context.WithTimeout(ctx, maxSmallDelay)
