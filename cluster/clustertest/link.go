@@ -9,7 +9,7 @@ import (
 	"github.com/conclave-vault/conclave/internal/seed"
 )
 
-// These are the values of Linux on Ethernet.
+// These constants have the values that Linux uses on Ethernet.
 const (
 	packetBytes      = 1448
 	headerBytes      = 52
@@ -23,20 +23,20 @@ type link struct{ from, to string }
 
 func (l link) back() link { return link{l.to, l.from} }
 
-// line holds the qualities of a link. The network's mu guards it.
+// line holds the latency, loss and bandwidth of a link. Network.mu guards it.
 type line struct {
 	distance time.Duration // see LayOut
 	delay    time.Duration // see Delay
 	loss     float64
 	random   *rand.Rand
 	bits     int64     // per second; zero is unlimited
-	queue    []*packet // those that wait for bandwidth, by turn; the first is being sent
-	turn     int64     // of the packet that left the queue last
+	queue    []*packet // packets that wait for bandwidth, sorted by turn; the first is being sent
+	turn     int64     // the turn of the packet that left the queue last
 	mtu      int       // see DropOver; zero is unlimited
 	noDials  bool      // see DropDials
 }
 
-// packet is a part of what a connection has sent. The network's mu guards its times, which only ever move forward.
+// packet is a part of the data that a connection has sent. Network.mu guards its times, which only ever move forward.
 type packet struct {
 	data          []byte
 	turn          int64
@@ -48,9 +48,9 @@ func (n *Network) Delay(from, to string, d time.Duration) {
 	n.change(func() { n.line(link{from, to}).delay = d })
 }
 
-// Lose makes one direction lose a share of its packets, from 0 to below 1, chosen by the seed. As with TCP, a lost packet arrives late
-// and holds up the rest of its connection. It is sent again after a round trip and 200 ms, and that wait doubles with each further loss.
-// There is no congestion window, so loss costs less throughput than on a real link.
+// Lose makes one direction lose a share of its packets, from 0 to below 1. The seed chooses the packets. As with TCP, a lost packet arrives
+// late and holds up the rest of its connection. It is sent again after a round trip and 200 ms, and that wait doubles with each further
+// loss. There is no congestion window, so loss costs less throughput than on a real link.
 func (n *Network) Lose(from, to string, share float64, by uint64) {
 	if share < 0 || share >= 1 {
 		panic(fmt.Sprintf("clustertest: a loss of %v; use Cut for a link that loses everything", share))
@@ -112,7 +112,7 @@ func (n *Network) handshake(l link) time.Duration {
 	return n.oneWay(l) + n.line(l).retransmit(synRetransmit) + n.oneWay(l.back()) + n.line(l.back()).retransmit(synRetransmit)
 }
 
-// send takes over data, and returns it as packets. The turn is the connection's own; see enqueue.
+// send takes ownership of data, and returns it as packets. turn points to the connection's position in the fair queue; see enqueue.
 func (n *Network) send(l link, data []byte, turn *int64) []*packet {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -145,8 +145,8 @@ func (l *line) retransmit(gap time.Duration) (late time.Duration) {
 	return late
 }
 
-// enqueue is self-clocked fair queueing (Golestani, 1994): a packet's turn is its size after the later of its connection's last turn
-// and the turn being served. With one queue in the order of writing, a snapshot would hold up every heartbeat, because writes never block.
+// enqueue implements self-clocked fair queueing (Golestani, 1994). A packet's turn is its size plus the later of two turns: the last turn
+// of its connection, and the turn being served. Writes never block, so in a plain FIFO queue a snapshot would hold up every heartbeat.
 func (l *line) enqueue(p *packet, now time.Time, turn *int64) {
 	for len(l.queue) > 0 && !l.queue[0].sent.After(now) {
 		l.turn, l.queue = l.queue[0].turn, l.queue[1:]

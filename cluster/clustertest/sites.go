@@ -30,8 +30,8 @@ func (r RoundTrips) OneWay(from, to int) time.Duration {
 	return time.Duration(r[from][to]) * time.Millisecond / 2
 }
 
-// LayOut puts each group of hosts in one site of the table. The distances add to SetLatency and Delay, and replace those of an earlier
-// call for the same hosts.
+// LayOut puts each group of hosts in one site of the table. The distances add to SetLatency and Delay. They replace the distances that an
+// earlier call set for the same hosts.
 func (n *Network) LayOut(table RoundTrips, sites ...[]string) {
 	n.change(func() {
 		for i, here := range sites {
