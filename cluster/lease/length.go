@@ -2,16 +2,16 @@ package lease
 
 import "time"
 
-// Length is what the replicated state says about the length of serving leases. A leader grants by the state that it has applied, and its
-// successor has applied that state too. The two therefore agree, whatever their local settings are.
+// Length is what the replicated state says about the length of serving leases. A leader grants leases according to the state that it has
+// applied, and its successor has applied that state too. The two therefore agree, whatever their local settings are.
 type Length uint8
 
 const (
-	// Short leases last Config.D, and no longer one exists.
+	// Short means that leases last Config.D, and that no long lease is outstanding.
 	Short Length = iota
-	// Long leases last Config.Long.
+	// Long means that leases last Config.Long.
 	Long
-	// Shortening grants short leases, while long ones may still exist.
+	// Shortening means that new leases are short, while long leases may still be outstanding.
 	Shortening
 	// Unrecorded means that the state cannot hold a length, as below feature level 3. Each leader then decides by its settings.
 	Unrecorded
@@ -28,22 +28,24 @@ type Lengths struct {
 	ShortTerm uint64
 }
 
-// Lengths completes a new table, before its first use. A table without it knows only short leases.
+// Lengths tells a new table how to choose the length of its grants. Call it before the table's first use. Without this
+// call, the table knows only short leases.
 func (t *Table) Lengths(l Lengths) {
 	t.lengths = l
-	// Without a record, only the leader of the term directly before can rule out long leases: any term between may have had a leader.
+	// If the state records no length, only the leader of the immediately preceding term can rule out long leases. After an older term,
+	// another leader may have granted them.
 	if state := l.State(); state != Short && (state != Unrecorded || l.ShortTerm+1 != t.term) {
 		t.inheritLong()
 	}
 }
 
-// inheritLong assumes that anybody may hold a long lease that this table does not know.
+// inheritLong assumes that any node may hold a long lease from an earlier leader, of which this table has no record.
 func (t *Table) inheritLong() {
 	t.earlier = t.cfg.Of(Long)
 	t.longUntil = max(t.longUntil, t.sinceElection()[Serving])
 }
 
-// length is that of the serving leases that are granted now.
+// length returns the duration of the serving leases that are granted now.
 func (t *Table) length() time.Duration {
 	state := t.lengths.State()
 	if state == Unrecorded && t.lengths.Agreed != nil && t.lengths.Agreed() {
@@ -52,12 +54,12 @@ func (t *Table) length() time.Duration {
 	return t.cfg.Of(state)
 }
 
-// onlyShort is Grant.OnlyShort.
+// onlyShort returns the value for Grant.OnlyShort.
 func (t *Table) onlyShort(now time.Duration) bool {
 	return t.lengths.State() == Unrecorded && t.lengths.Agreed == nil && now > t.longUntil
 }
 
-// LongExpired reports whether the state is Shortening, and every long lease of this term and of earlier ones has expired.
+// LongExpired reports whether the state is Shortening, and every long lease of this term and of earlier terms has expired.
 func (t *Table) LongExpired() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
