@@ -11,7 +11,7 @@ const MaxChildDepth = 8
 
 // ChildInput asks for a wallet's signature by a secp256k1 key, or by one of its BIP-32 descendants.
 type ChildInput struct {
-	// ChainCode is the key's own. It is part of the xpub and no secret, so the caller keeps it.
+	// ChainCode is the chain code of the wallet's key. It is part of the xpub and not secret, so the caller stores it.
 	ChainCode [32]byte
 	// Path leads from the key to the signer, by unhardened indexes. If it is empty, the key itself signs.
 	Path []uint32
@@ -29,7 +29,8 @@ type WalletInput struct {
 	Signer []byte
 }
 
-// Verify checks a signature for in as the chain will. spki is the public key of the wallet itself. ErrVerify.
+// Verify checks a signature for in, as the blockchain will. spki is the public key of the wallet itself. It returns
+// ErrVerify for a wrong signature.
 func (in WalletInput) Verify(alg Algorithm, spki, signature []byte) error {
 	if in.Child == nil {
 		return Verify(alg, in.Plain, spki, signature)
@@ -54,7 +55,8 @@ func verifySchnorr(_ Scheme, x, digest, signature []byte) bool {
 	return err == nil && parsed.Verify(digest, key)
 }
 
-// ForWallet asks for an ordinary ECDSA signature if that answers in, so that any token can make it. See WalletInput.Signer for signer.
+// ForWallet converts in to a WalletInput. Where an ordinary ECDSA signature is enough, the result asks for that, so that any token can make
+// the signature. See WalletInput.Signer for signer.
 func (in ChildInput) ForWallet(signer []byte) WalletInput {
 	if len(in.Path) == 0 && !in.Taproot {
 		return WalletInput{Plain: SignInput{Scheme: SchemeECDSASHA256Recoverable, Prehashed: true, Digest: in.Digest[:]}}
@@ -62,7 +64,7 @@ func (in ChildInput) ForWallet(signer []byte) WalletInput {
 	return WalletInput{Child: &in, Signer: signer}
 }
 
-// Validate returns ErrInput for a path that is too long, or that leads to a key which the xpub does not show.
+// Validate returns ErrInput for a path that is too long, or that has a hardened step, whose key cannot be derived from the xpub.
 func (in ChildInput) Validate() error {
 	if len(in.Path) > MaxChildDepth {
 		return fmt.Errorf("%w: the path has %d steps; the limit is %d", ErrInput, len(in.Path), MaxChildDepth)

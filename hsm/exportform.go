@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// exportForms are the forms in which keys leave, with the names that users type.
+// exportForms lists the wrapping forms of exported keys, with the names that users type.
 var exportForms = []struct {
 	name string
 	form Form
@@ -14,7 +14,7 @@ var exportForms = []struct {
 	{"rsa-oaep", FormOAEP}, {"rsa-oaep-sha1", FormOAEPSHA1},
 }
 
-// ExportFormNames lists the short names of the forms of an export.
+// ExportFormNames returns the short names of the export forms.
 func ExportFormNames() (names []string) {
 	for _, f := range exportForms {
 		names = append(names, f.name)
@@ -22,8 +22,8 @@ func ExportFormNames() (names []string) {
 	return names
 }
 
-// ParseExportForm finds a form of an export by its name, long or short. The empty name gives the empty form, which leaves the choice to
-// ParseRecipient. ErrInput.
+// ParseExportForm finds an export form by its long or short name. The empty name gives the empty form, which leaves the choice to
+// ParseRecipient. It returns ErrInput for an unknown name.
 func ParseExportForm(name string) (Form, error) {
 	for _, f := range exportForms {
 		if name == f.name || name == string(f.form) {
@@ -36,7 +36,7 @@ func ParseExportForm(name string) (Form, error) {
 	return "", fmt.Errorf("%w: a form of wrapping %.64q; there are %v", ErrInput, name, ExportFormNames())
 }
 
-// Name is the short name, which users type and messages show. The API and the log have the long one.
+// Name returns the short name, which users type and messages show. The API and the log use the long name.
 func (f Form) Name() string {
 	for _, known := range exportForms {
 		if known.form == f {
@@ -46,20 +46,20 @@ func (f Form) Name() string {
 	return string(f)
 }
 
-// Implied reports whether a recipient gets this form without asking for it, by the type of its key.
+// Implied reports whether this form is the default for some type of recipient key.
 func (f Form) Implied() bool { return f == FormRSA || f == FormECDH }
 
-// Direct reports whether the material itself is under OAEP, without a temporary AES key.
+// Direct reports whether OAEP encrypts the key material itself, without a temporary AES key.
 func (f Form) Direct() bool { return f == FormOAEP || f == FormOAEPSHA1 }
 
 // UsesSHA1 reports whether the form has OAEP with SHA-1.
 func (f Form) UsesSHA1() bool { return f == FormRSASHA1 || f == FormOAEPSHA1 }
 
-// PadsExports reports whether a token of this model may append zeros to an exported key of the algorithm. SoftHSM
-// fills PKCS #8 to a multiple of eight bytes inside the wrapping, where its host can neither see nor remove them.
+// PadsExports reports whether a token of this model may append zeros to an exported key of the algorithm. SoftHSM pads PKCS #8 to a
+// multiple of eight bytes inside the wrapping, where the host can neither see nor remove the zeros.
 func PadsExports(model string, a Algorithm) bool {
 	return strings.Contains(model, "SoftHSM") && MayBePadded(a)
 }
 
-// MayBePadded reports whether SoftHSM pads keys of the algorithm. The PKCS #8 of Ed25519 has 48 bytes, and needs none.
+// MayBePadded reports whether SoftHSM pads keys of the algorithm. An Ed25519 key has 48 bytes in PKCS #8, and needs no padding.
 func MayBePadded(a Algorithm) bool { return a.Asymmetric() && a != Ed25519 }

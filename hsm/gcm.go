@@ -3,7 +3,7 @@ package hsm
 // Sizes of the parts of an AES-GCM ciphertext, in bytes.
 const (
 	NonceSize     = 12
-	LongNonceSize = 16 // some devices generate no shorter one
+	LongNonceSize = 16 // some devices cannot generate a shorter nonce
 	TagSize       = 16
 )
 
@@ -11,7 +11,7 @@ const (
 type GCM struct {
 	// LongNonce is set if the token encrypts with nonces of LongNonceSize bytes.
 	LongNonce bool
-	// Limit is the most plaintext and associated data together, and AADLimit the most associated data, in bytes.
+	// Limit is the largest size in bytes of plaintext and associated data together. AADLimit is the largest size of the associated data.
 	// Both are 0 if the token accepts MaxMessage with MaxAAD.
 	Limit, AADLimit int
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keywrap"
 )
 
-// Wrap wraps material to the recipient's key in the recipient's form, in this process. ErrInput for the zero Recipient.
+// Wrap wraps material to the recipient's key in the recipient's form, in this process. It returns ErrInput for the zero Recipient.
 func (r Recipient) Wrap(material []byte) ([]byte, error) {
 	switch r.form {
 	case FormRSA:
