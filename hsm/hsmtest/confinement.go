@@ -67,7 +67,8 @@ func testNothingElseLeaves(t *testing.T, r *rig) {
 			}
 			return k, err
 		},
-		"rotate": func(k hsm.WrappedKey) (hsm.WrappedKey, error) { // the result is moved back to the open master, under the same one of its keys
+		// The result is moved back to the open master, under the wrap key that corresponds to the one that the rotation used.
+		"rotate": func(k hsm.WrappedKey) (hsm.WrappedKey, error) {
 			moved, err := rotation.Rewrap(t.Context(), k)
 			if err != nil {
 				return k, err

@@ -19,7 +19,8 @@ func decrypter(key keyuse.Key, nonce int) func(ctx context.Context, ciphertext, 
 	return key.Decrypt
 }
 
-// testNonces shows that any two tokens open each other's ciphertexts: Go opens the token's, and the token opens Go's, of both sizes.
+// testNonces shows that any two tokens can decrypt each other's ciphertexts. Go decrypts the token's ciphertext, and the token decrypts
+// Go's ciphertexts with both nonce sizes.
 func testNonces(t *testing.T, open Factory, noLongNonces bool) {
 	r := unsealed(t, open)
 	material, message, aad := bytes.Repeat([]byte{9}, 32), []byte("attack at dawn"), []byte("context")

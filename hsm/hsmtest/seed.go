@@ -24,7 +24,7 @@ func seedIs(t *testing.T, token hsm.Token, want bool) {
 	}
 }
 
-// testSeed checks that a sealed token has no seed until it is asked to make one, and that concurrent callers get the same one.
+// testSeed checks that a sealed token has no seed until MakeSeed is called, and that concurrent callers get the same seed.
 func testSeed(t *testing.T, open Factory) {
 	var ofOther []byte
 	for _, original := range []bool{false, true} {
