@@ -38,7 +38,7 @@ func (k *PrivateKey) Derive(chainCode [Size]byte, path []uint32) (*PrivateKey, [
 	return child, chainCode, nil
 }
 
-// descend replaces k and its chain code by those of a child: CKDpriv of BIP-32.
+// descend replaces k and its chain code with the key and chain code of a child. This is CKDpriv of BIP-32.
 func (k *PrivateKey) descend(chainCode *[Size]byte, index uint32) (valid bool) {
 	mac := hmac.New(sha512.New, chainCode[:])
 	if index >= Hardened {
@@ -56,7 +56,7 @@ func (k *PrivateKey) descend(chainCode *[Size]byte, index uint32) (valid bool) {
 	return k.add((*[Size]byte)(sum))
 }
 
-// add adds a big-endian number to the key. It fails for a number from n up, and for a sum of zero.
+// add adds a big-endian number to the key. It fails if the number is not below the group order n, or if the sum is zero.
 func (k *PrivateKey) add(number *[Size]byte) (valid bool) {
 	var tweak curve.Scalar
 	defer tweak.Zero()

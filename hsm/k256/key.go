@@ -24,7 +24,7 @@ type PrivateKey struct {
 	d curve.Scalar
 }
 
-// NewPrivateKey copies a big-endian scalar. It returns ErrScalar for one that is out of range.
+// NewPrivateKey copies a big-endian scalar. It returns ErrScalar if the scalar is out of range.
 func NewPrivateKey(scalar []byte) (*PrivateKey, error) {
 	if len(scalar) != Size {
 		return nil, ErrScalar
@@ -67,13 +67,14 @@ func (k *PrivateKey) Sign(digest [Size]byte) Signature {
 			continue
 		}
 		high := s.IsGreaterThanHalfN()
-		s.ConditionalNegate(&s, high) // which mirrors the nonce's point, and so flips the parity of y
+		s.ConditionalNegate(&s, high) // negating s mirrors the nonce's point, and so flips the parity of y
 		return Signature{R: [Size]byte(r.Bytes()), S: [Size]byte(s.Bytes()), Recovery: byte(reduced<<1 | (odd ^ high))}
 	}
 }
 
-// setNonce uses decred's generator, which consists of HMAC and a constant-time range check. Unlike voi's, it does not reduce the
-// digest modulo n first. The two differ for digests from n up, which a caller can choose, and signatures must stay the same bytes.
+// setNonce derives the nonce with decred's generator, which consists of HMAC and a constant-time range check. Unlike voi's generator, it
+// does not reduce the digest modulo n first. The two differ for digests of n or more, which a caller can choose, and the bytes of a
+// signature must not change.
 func setNonce(nonce *curve.Scalar, secret, digest []byte, attempt uint32) {
 	drawn := decred.NonceRFC6979(secret, digest, nil, nil, attempt)
 	defer drawn.Zero()

@@ -8,7 +8,7 @@ import (
 	curve "gitlab.com/yawning/secp256k1-voi"
 )
 
-// errZero has a probability of about 2^-128 at most.
+// errZero reports a hash that is not a valid scalar. That happens with a probability of about 2^-128 at most.
 var errZero = errors.New("k256: a hash gave no valid scalar")
 
 // Taproot returns the key that spends an output which commits to k and to no script (BIP-341, BIP-86). The caller wipes it.
