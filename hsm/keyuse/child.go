@@ -8,7 +8,8 @@ import (
 
 // ChildSigner is a Key of a token that supports hsm.BIP32Secp256k1.
 type ChildSigner interface {
-	// SignChild derives a key, signs with it and wipes it. No call returns a child's secret, because that and the xpub would give
-	// the parent's. hsm.ErrUnsupported for a key of another algorithm, hsm.ErrInput for a bad path.
+	// SignChild derives a child key, signs with it and wipes it. No method returns a child's private key, because that
+	// key and the xpub together reveal the parent's private key. It returns hsm.ErrUnsupported for a key of another
+	// algorithm, and hsm.ErrInput for a bad path.
 	SignChild(ctx context.Context, in hsm.ChildInput) ([]byte, error)
 }
