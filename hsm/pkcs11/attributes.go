@@ -20,7 +20,8 @@ func refusesTemplate(err error) bool {
 }
 
 // generatePair runs C_GenerateKeyPair, and adds CKA_PRIVATE to the public key's template. Some devices require that attribute to be true,
-// and refuse CKA_DERIVE on a public key. Neither protects anything here, so that form is tried next, and remembered.
+// and refuse CKA_DERIVE on a public key. Neither attribute protects anything here, so after a refusal generatePair tries the template that
+// such devices want, and remembers if it works.
 func (l *link) generatePair(w p11.SessionHandle, mech uint, public, private template) (pub, priv p11.ObjectHandle, err error) {
 	generate := func(public template) error {
 		pub, priv, err = l.token.module.ctx.GenerateKeyPair(w, mechanism(mech), public, private)
@@ -41,8 +42,8 @@ func (t template) without(attribute uint) template {
 	return slices.DeleteFunc(slices.Clone(t), func(a *p11.Attribute) bool { return a.Type == attribute })
 }
 
-// refusedAttributes names the protections of a master key that the device does not accept: its error codes do not say which.
-// It is only a diagnosis for a device that has failed already, and finds nothing if a key without them is refused too.
+// refusedAttributes finds out which protective attributes of a master key the device refuses, because its error codes do not name them. It
+// only diagnoses a device that has failed already. It returns nil if the device also refuses a key without these attributes.
 func (l *link) refusedAttributes() (refused faults) {
 	restrict, release := nested(p11.CKA_UNWRAP_TEMPLATE, unwrapTemplate())
 	defer release()

@@ -12,8 +12,8 @@ import (
 	p11 "github.com/miekg/pkcs11"
 )
 
-// exchangeKey is the node's key agreement key as the device has it: a P-256 pair or, if the device gives us no ECDH result, a seed.
-// The seed is an HMAC key that cannot leave the device. The private key is derived from it for each use, and is stored nowhere.
+// exchangeKey is the node's key agreement key on the device. It is a P-256 pair, or a seed if the device does not reveal ECDH results. The
+// seed is an HMAC key that cannot leave the device. The private key is derived from the seed for each use, and is never stored.
 type exchangeKey struct {
 	seed           bool
 	secret, public p11.ObjectHandle

@@ -16,16 +16,16 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 )
 
-// The device lets the masters unwrap only to keys that can never be wrapped again. An export therefore needs one more object: the
-// outbound key, a second copy of wrap-export that can only unwrap, to keys that can be wrapped but not read. Wrap has no such copy, so
-// even a caller who is logged in to the device cannot get a non-exportable key out.
+// The device lets the master keys unwrap only to keys that can never be wrapped again. An export therefore needs one more object, the
+// outbound key. It is a second copy of the master key wrap-export that can only unwrap, to keys that can be wrapped but not read. The
+// master key for non-exportable keys has no such copy, so even a caller who is logged in to the device cannot extract them.
 
 var _ keyuse.Exporter = (*Token)(nil)
 
 const nameOutbound = "the outbound key"
 
-// outboundTag is the CKA_ID of the outbound key, which has the label of wrap-export. A release without exports takes that object for the
-// remains of another master, and removes it.
+// outboundTag returns the CKA_ID of the outbound key, which has the same label as wrap-export. A release without exports treats that object
+// as a leftover of another master, and removes it.
 func outboundTag(tag []byte) []byte { return slices.Concat(tag, []byte("outbound")) }
 
 func (s *session) createOutbound(m *hsm.Master, tag []byte, keep bool) error {
@@ -74,7 +74,7 @@ func (t *Token) Export(ctx context.Context, k hsm.WrappedKey, to hsm.Recipient) 
 	if err != nil {
 		return nil, err
 	}
-	r, err := s.unwrapKey(ctx, a, k) // what is no key of its algorithm must not leave under its name
+	r, err := s.unwrapKey(ctx, a, k) // material that is not a valid key of its algorithm must not be exported as such
 	if err != nil {
 		return nil, s.link.fault(err)
 	}
@@ -92,7 +92,7 @@ func (t *Token) Export(ctx context.Context, k hsm.WrappedKey, to hsm.Recipient) 
 	return wrapped, nil
 }
 
-// exportHash finds the OAEP hash of the recipient's form. hsm.ErrUnsupported if this session cannot write that form.
+// exportHash returns the OAEP hash of the recipient's form, or hsm.ErrUnsupported if this session cannot produce that form.
 func (s *session) exportHash(a *algorithm, to hsm.Recipient) (hash oaepHash, err error) {
 	form := to.Form()
 	if form == "" {
@@ -114,14 +114,14 @@ func (s *session) exportHash(a *algorithm, to hsm.Recipient) (hash oaepHash, err
 	return hash, nil
 }
 
-// outward is how an exported key is wrapped.
+// outward describes how an exported key is wrapped.
 type outward struct {
 	public *rsa.PublicKey
 	oaep   oaepHash
-	direct bool // the key itself is under OAEP, without a temporary AES key
+	direct bool // OAEP encrypts the key itself, without a temporary AES key
 }
 
-// wrapOut moves the key in blob from wrap-export to the recipient.
+// wrapOut unwraps the key in blob, which is under wrap-export, and wraps it to the recipient.
 func (s *session) wrapOut(w p11.SessionHandle, a *algorithm, blob []byte, to outward) (wrapped []byte, err error) {
 	m, pad := s.token.module, s.link.pad
 	var object, recipient, kek p11.ObjectHandle
@@ -163,7 +163,8 @@ func (s *session) wrapOut(w p11.SessionHandle, a *algorithm, blob []byte, to out
 	return append(outer, inner...), nil
 }
 
-// recipientTemplate has CKA_PRIVATE, because some devices demand it of public keys and none refuses it.
+// recipientTemplate returns the template of the recipient's public key. It sets CKA_PRIVATE, because some devices demand that attribute on
+// public keys and no device refuses it.
 func recipientTemplate(public *rsa.PublicKey) template {
 	return template{
 		attr(p11.CKA_CLASS, p11.CKO_PUBLIC_KEY), attr(p11.CKA_KEY_TYPE, p11.CKK_RSA), attr(p11.CKA_TOKEN, false), attr(p11.CKA_PRIVATE, true),
@@ -171,7 +172,8 @@ func recipientTemplate(public *rsa.PublicKey) template {
 	}
 }
 
-// temporaryTemplate is that of the AES key between the two layers. It can only wrap, and be wrapped.
+// temporaryTemplate returns the template of the temporary AES key between the two layers of wrapping. That key can only
+// wrap and be wrapped.
 func temporaryTemplate(pad keyWrap) template {
 	return template{
 		attr(p11.CKA_CLASS, p11.CKO_SECRET_KEY), attr(p11.CKA_KEY_TYPE, p11.CKK_AES), attr(p11.CKA_VALUE_LEN, keySize),

@@ -11,16 +11,16 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-// ivSource says who generates the IV of an AES-GCM encryption, and how the caller gets it.
+// ivSource says whether the caller or the device generates the IV of an AES-GCM encryption, and how the caller gets it.
 type ivSource uint8
 
 const (
 	ivFromCaller   ivSource = iota
 	ivInParameters          // the caller passes zeros, which the device overwrites
-	ivAppended              // the caller passes no IV, and the device puts its own after the tag
+	ivAppended              // the caller passes no IV, and the device appends its IV after the tag
 )
 
-// ivRule is one convention for the IV. Decryption takes the IV from the caller under all of them.
+// ivRule is one convention for the IV of an encryption. Under every rule, decryption takes the IV from the caller.
 type ivRule struct {
 	name   string
 	source ivSource
@@ -77,7 +77,7 @@ func (l *link) decrypt(w p11.SessionHandle, key p11.ObjectHandle, sealed, aad []
 	return plaintext, err
 }
 
-// gcmWorks encrypts so many zeros, with so many bytes of associated data, and decrypts them again. The result is discarded.
+// gcmWorks checks that the device can encrypt and decrypt a message with the given sizes of plaintext and associated data.
 func (l *link) gcmWorks(w p11.SessionHandle, key p11.ObjectHandle, plaintext, aad int) error {
 	zeros := make([]byte, max(plaintext, aad))
 	sealed, err := l.encrypt(w, key, zeros[:plaintext], zeros[:aad], tagSize)

@@ -19,13 +19,13 @@ import (
 	"github.com/conclave-vault/conclave/hsm/internal/drain"
 )
 
-// An import takes the steps of CKM_RSA_AES_KEY_WRAP one by one, because more devices have them than have that mechanism:
+// An import performs the steps of CKM_RSA_AES_KEY_WRAP separately, because more devices support the steps than the combined mechanism:
 //
 //	import key --OAEP--> temporary AES key --RFC 5649--> the key, unreadable and without rights --RFC 5649 under the master--> blob
 
 var _ hsm.Importer = (*Token)(nil)
 
-// importBits gives an import key 128 bits of strength (SP 800-57 Part 1 §5.6.1), like that of the soft token.
+// importBits gives an import key 128 bits of strength (SP 800-57 Part 1 §5.6.1), as on the soft token.
 const importBits = 3072
 
 // importSession owns the import keys of a master session, and every temporary object of an import. It is not the master session itself,
@@ -55,7 +55,7 @@ func (i *importSession) close(l *link) {
 	}
 }
 
-// importKey is a copy of the master session, so that sealing destroys it.
+// importKey is a one-time RSA key for an import. It is registered as a drain.Copy of the master session, so that sealing destroys it.
 type importKey struct {
 	hsm.Redacted
 	*drain.Copy
@@ -95,7 +95,8 @@ func (t *Token) NewImportKey(ctx context.Context, form hsm.Form) (hsm.ImportKey,
 	return k, nil
 }
 
-// onlyUnwraps is what an import key imposes on the temporary AES key. A key that could decrypt, or be read, would reveal the material.
+// onlyUnwraps returns the template that an import key imposes on the temporary AES key. An AES key that could decrypt, or be read, would
+// reveal the imported material.
 func onlyUnwraps() template {
 	return template{attr(p11.CKA_SENSITIVE, true), attr(p11.CKA_EXTRACTABLE, false)}.with(usage(p11.CKA_UNWRAP)...)
 }
@@ -154,7 +155,8 @@ func (k *importKey) Import(ctx context.Context, b hsm.Binding, wrapped []byte) (
 	return out, nil
 }
 
-// take wraps the material under the master, and then opens the result as every node will. That proves the pair.
+// take wraps the imported material under the master, and then unwraps the result as every node will. For a key pair, that proves that the
+// private key matches the public key.
 func (k *importKey) take(ctx context.Context, b hsm.Binding, imported []byte) (out hsm.WrappedKey, err error) {
 	s := k.session
 	a, err := lookup(b.Algorithm)
@@ -193,7 +195,7 @@ func (k *importKey) take(ctx context.Context, b hsm.Binding, imported []byte) (o
 	return out, cmp.Or(s.checkMaster(ctx, false), s.checkMaster(ctx, true)) // a secret's alias depends on the other wrap key
 }
 
-// blame gives one error for everything that the device refuses, because its codes do not tell a damaged wrapping from a wrong key.
+// blame turns every refusal by the device into the same error, because the device's codes do not tell a damaged wrapping from a wrong key.
 func (k *importKey) blame(a *algorithm, err error) error {
 	if isTransient(err) || errors.Is(err, ErrModule) {
 		return err
@@ -232,7 +234,7 @@ func (l *link) withImported(w p11.SessionHandle, pair *importPair, a *algorithm,
 	return f(object)
 }
 
-// wrapImported fills in k's blob, and its alias or the public key that the device can show.
+// wrapImported fills in k's blob. It also fills in the alias of a secret key, or a missing public key, which it reads from the device.
 func (s *session) wrapImported(w p11.SessionHandle, a *algorithm, object p11.ObjectHandle, k *hsm.WrappedKey) (err error) {
 	m := s.token.module
 	if k.Blob, err = m.wrap(w, s.link.pad.number, s.kek(k.Binding.Exportable), object); err != nil {
@@ -242,7 +244,7 @@ func (s *session) wrapImported(w p11.SessionHandle, a *algorithm, object p11.Obj
 	switch {
 	case !a.isPair():
 		other, err := m.wrap(w, s.link.pad.number, s.kek(!k.Binding.Exportable), object)
-		defer clear(other) // wrapped under the key for exports, a secret could leave that must not
+		defer clear(other) // a non-exportable secret that is wrapped under the export key could be exported
 		alias := sha256.Sum256(other)
 		k.Alias = alias[:]
 		return err

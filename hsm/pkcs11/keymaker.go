@@ -9,7 +9,7 @@ import (
 	p11 "github.com/miekg/pkcs11"
 )
 
-// keyMaker generates a node's own keys. A rehearsal uses the same templates, for session objects.
+// keyMaker generates a node's own keys. Rehearse uses the same templates, but creates session objects.
 type keyMaker struct {
 	*link
 	session p11.SessionHandle
@@ -17,7 +17,7 @@ type keyMaker struct {
 	made    []p11.ObjectHandle
 }
 
-// discard destroys the keys that were made.
+// discard destroys the keys that k has made.
 func (k *keyMaker) discard() {
 	for _, o := range k.made {
 		if err := check("C_DestroyObject", k.token.module.ctx.DestroyObject(k.session, o)); err != nil {

@@ -22,10 +22,10 @@ func tokenName(token p11.TokenInfo) string {
 	return trim(token.Label) + "\x00" + trim(token.SerialNumber)
 }
 
-// firstLogin logs in with a PIN that the token has not accepted from this caller yet, unless opt.Attempts forbids it.
+// firstLogin logs in with a PIN that the token has not accepted from this caller yet, unless opt.Attempts forbids the attempt.
 func (m *module) firstLogin(opt Options, s *starting, slot slotOf, session p11.SessionHandle, user uint, pin []byte) error {
 	login := func() (Verdict, error) {
-		if err := s.proceed(); err != nil { // here, because Attempts may have waited for another process
+		if err := s.proceed(); err != nil { // checked this late because Attempts may have waited for another process
 			return NotChecked, err
 		}
 		return m.judgedLogin(slot, session, user, pin)
@@ -37,7 +37,7 @@ func (m *module) firstLogin(opt Options, s *starting, slot slotOf, session p11.S
 	return err
 }
 
-// judgedLogin is the only caller of C_Login.
+// judgedLogin logs in, and returns what the outcome means for the device's count of wrong PINs. It is the only caller of C_Login.
 func (m *module) judgedLogin(slot slotOf, session p11.SessionHandle, user uint, pin []byte) (Verdict, error) {
 	err := m.login(session, user, pin)
 	if err == nil {
@@ -49,7 +49,7 @@ func (m *module) judgedLogin(slot slotOf, session p11.SessionHandle, user uint, 
 	}
 	explained := pinError(err, flags)
 	switch code := codeOf(err); {
-	case flags&^slot.token.Flags&pinFlags != 0: // the device has counted it, whatever it answered
+	case flags&^slot.token.Flags&pinFlags != 0: // the device has counted a wrong PIN, whatever code it returned
 		if !errors.Is(explained, hsm.ErrPIN) {
 			explained = fmt.Errorf("%w: %w%s", hsm.ErrPIN, err, pinWarning(flags))
 		}
@@ -76,7 +76,7 @@ func (t *Token) loginAgain(slot slotOf, session p11.SessionHandle, pin []byte) e
 	return err
 }
 
-// noteRefusal keeps this process and the next from using the PIN that opened the token.
+// noteRefusal keeps this process and the next from retrying the PIN that opened the token, because retries could lock the token.
 func (t *Token) noteRefusal(token p11.TokenInfo) {
 	t.pinRefused.Store(true)
 	if t.opt.Attempts != nil {

@@ -22,8 +22,8 @@ const minGCMLimit = 1024
 
 const probeMessage = "conclave/v1/probe"
 
-// gcmTrial is a temporary AES key that both the device and Go have. Each attempt uses a new session, because a refused call may leave
-// its operation active.
+// gcmTrial holds a temporary AES key that both the device and Go have. Each attempt uses a new session, because a refused
+// call may leave its operation active.
 type gcmTrial struct {
 	*link
 	key   p11.ObjectHandle

@@ -18,10 +18,10 @@ import (
 	"github.com/conclave-vault/conclave/hsm/soft"
 )
 
-// oaepSupport says with which hashes the device takes keys in and hands them out.
+// oaepSupport records which OAEP hashes the device supports for imports (in) and for exports (out).
 type oaepSupport struct{ in, out oaepTrials }
 
-// oaepTrials has the outcome for each of oaepHashes: nil if it works.
+// oaepTrials holds the outcome of the trial of each of oaepHashes. The outcome is nil if the hash works.
 type oaepTrials []error
 
 // forms lists the forms that work, the best first.
@@ -35,10 +35,10 @@ func (trials oaepTrials) forms(formOf func(oaepHash) hsm.Form) []string {
 	return forms
 }
 
-// withAES is the form in which OAEP with this hash carries a temporary AES key.
+// withAES returns the form in which OAEP with this hash encrypts a temporary AES key.
 func (h oaepHash) withAES() hsm.Form { return h.form }
 
-// direct is the form in which a secret is directly under OAEP with this hash.
+// direct returns the form in which OAEP with this hash encrypts the secret itself.
 func (h oaepHash) direct() hsm.Form {
 	if h.form.UsesSHA1() {
 		return hsm.FormOAEPSHA1
@@ -46,7 +46,8 @@ func (h oaepHash) direct() hsm.Form {
 	return hsm.FormOAEP
 }
 
-// find returns the hash of a form that works, or of the best one for an empty form. The error says what is missing, and what works.
+// find returns the hash of the given form if that form works, or the best working hash if the form is empty. The error says what the device
+// lacks, and which form works.
 func (trials oaepTrials) find(form hsm.Form) (oaepHash, error) {
 	return trials.findAmong(oaepHash.withAES, form)
 }
@@ -101,7 +102,7 @@ func (s *session) probeOAEP() (oaepSupport, error) {
 		}
 		return nil
 	})
-	if err == nil && slices.Contains(found.in, nil) && slices.Contains(found.out, nil) { // a failure may have been an accident
+	if err == nil && slices.Contains(found.in, nil) && slices.Contains(found.out, nil) { // a failure may be temporary, so it is not cached
 		if m.rsa.oaep == nil {
 			m.rsa.oaep = make(map[string]oaepSupport)
 		}
@@ -110,7 +111,7 @@ func (s *session) probeOAEP() (oaepSupport, error) {
 	return found, err
 }
 
-// oaepTrial is a secret that Go knows, with its blob under the probing master's wrap-export, and a recipient's key.
+// oaepTrial holds a secret that Go knows, the secret's blob under the probing master's wrap-export, and a recipient's key.
 type oaepTrial struct {
 	*session
 	algorithm    *algorithm
@@ -138,6 +139,7 @@ func (s *session) newOAEPTrial() (t oaepTrial, err error) {
 
 var errOtherKey = errors.New("the result is another key")
 
+// in checks that the device imports the secret, and that it refuses to unwrap the temporary AES key into a readable object.
 func (t oaepTrial) in(w p11.SessionHandle, pair *importPair) error {
 	wrap := keywrap.WrapRSA
 	if pair.oaep.form == hsm.FormRSASHA1 {
@@ -168,6 +170,7 @@ func (t oaepTrial) in(w p11.SessionHandle, pair *importPair) error {
 	return nil
 }
 
+// out checks that the device exports the secret in a form that Go can unwrap.
 func (t oaepTrial) out(w p11.SessionHandle, hash oaepHash) error {
 	wrapped, err := t.wrapOut(w, t.algorithm, t.blob, outward{public: &t.recipient.PublicKey, oaep: hash})
 	if err != nil {

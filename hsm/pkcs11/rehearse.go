@@ -14,9 +14,9 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-// Rehearse tries what a node needs beyond the tests at startup: its own keys, the cluster's CA key and a master rotation, and with
-// persistent the record of a stored master. It creates only session objects, and leaves the open and the stored master alone.
-// A failed check is in the findings; an error means that the device could not be tried.
+// Rehearse tries what a node needs beyond the tests at startup: the node's own keys, the cluster's CA key and a master rotation. If
+// persistent is set, it also tries the record of a stored master. It creates only session objects, and changes neither the open master nor
+// the stored master. A failed check is reported in the findings; an error means that the device could not be tried.
 func (t *Token) Rehearse(ctx context.Context, persistent bool) (Findings, error) {
 	l, err := t.begin()
 	if err != nil {
@@ -70,7 +70,7 @@ func (t *Token) Rehearse(ctx context.Context, persistent bool) (Findings, error)
 	return f, l.fault(err)
 }
 
-// holdsCAKey checks the algorithm of the key that signs the certificates of the cluster's nodes and clients.
+// holdsCAKey checks that the device supports the algorithm of the CA key, which signs the certificates of nodes and clients.
 func (t *Token) holdsCAKey() error {
 	for _, c := range t.capabilities {
 		if c.Algorithm == hsm.ECDSAP256 && !c.Usable() {
@@ -100,7 +100,7 @@ func (k *keyMaker) rehearseIdentity() error {
 	return k.token.module.possesses(k.session, a, private, spki)
 }
 
-// rehearseExchange uses the node's key if it has one, because its kind was fixed when it was made.
+// rehearseExchange tests the node's existing exchange key if there is one, because the choice of pair or seed is fixed at creation.
 func (k *keyMaker) rehearseExchange(f *Findings) (err error) {
 	e := k.exchange
 	if k.token.exchange == nil {
@@ -140,7 +140,7 @@ func (k *keyMaker) rehearseRecord(persistent bool) error {
 	if _, err := m.records(k.session); err != nil || !persistent {
 		return err
 	}
-	o, err := m.create(k.session, recordTemplate(&record{MAC: make([]byte, maxRecord/2)}, false)) // larger than a real one
+	o, err := m.create(k.session, recordTemplate(&record{MAC: make([]byte, maxRecord/2)}, false)) // larger than a real record
 	if err == nil {
 		k.made = append(k.made, o)
 		_, err = m.attribute(k.session, o, p11.CKA_VALUE)
@@ -200,7 +200,7 @@ func (l *link) rewrapEach(ctx context.Context, from, to *hsm.Master) (map[*algor
 			continue
 		}
 		var k hsm.WrappedKey
-		if a.keyType == p11.CKK_RSA { // generating one is slow
+		if a.keyType == p11.CKK_RSA { // generating an RSA key is slow
 			k, err = s.sampleKey(ctx, a)
 		} else {
 			k, err = s.generate(ctx, a, s.probeBinding(a.id))

@@ -27,7 +27,7 @@ type resident struct {
 	object p11.ObjectHandle // 0 while it is not in the device
 }
 
-// residents are those of a link that are in the device now.
+// residents tracks the objects of a link that are in the device now.
 type residents struct {
 	clock  atomic.Uint64
 	set    sync.Map // its keys are *resident
@@ -57,7 +57,7 @@ func (r *resident) pinned(f func() error) error {
 	return f()
 }
 
-// with runs f on a worker session while r.object is valid. Callers that still wait for a session pin nothing.
+// with runs f on a worker session while r.object is valid. The object is not pinned while the caller waits for a session.
 func (r *resident) with(ctx context.Context, f func(p11.SessionHandle) error) error {
 	return r.session.link.pool.with(ctx, func(w p11.SessionHandle) error {
 		return r.pinned(func() error { return f(w) })
@@ -91,7 +91,7 @@ func (r *resident) evict(w p11.SessionHandle) (evicted bool) {
 	return r.remove(w)
 }
 
-// remove destroys the object, and reports whether there was one. The caller holds r.mu.
+// remove destroys the object, and reports whether it was in the device. The caller holds r.mu.
 func (r *resident) remove(w p11.SessionHandle) bool {
 	if r.object == 0 {
 		return false
@@ -125,15 +125,15 @@ func (all *residents) evict(w p11.SessionHandle, try int) (evicted int) {
 const (
 	// noSession is passed to withRoom by a caller that has no session.
 	noSession p11.SessionHandle = 0
-	// With these, an operation that can evict nothing waits about a second for other operations to finish.
+	// With these values, an operation that finds no object to evict waits about a second for other operations to finish.
 	roomTries = 16
 	roomWait  = 100 * time.Millisecond
 )
 
 var errFull = fmt.Errorf("%w: it is out of memory; lower hsm.pkcs11.sessions, or remove other objects from it", hsm.ErrDevice)
 
-// withRoom runs f on w. While the device is out of memory, it evicts working copies and runs f again, so an f that fails must leave
-// nothing behind. errFull if that does not help.
+// withRoom runs f on w. While the device is out of memory, it evicts working copies and runs f again, so an f that fails must leave nothing
+// behind. It returns errFull if eviction does not help.
 func (l *link) withRoom(w p11.SessionHandle, f func(p11.SessionHandle) error) error {
 	for try := 0; ; try++ {
 		err := f(w)

@@ -2,8 +2,8 @@
 
 package pkcs11
 
-// Seal refuses: see Available.
+// Seal always fails in this build: see Available.
 func (Sealer) Seal([]byte) ([]byte, string, error) { return nil, "", errNoCgo }
 
-// Unseal refuses: see Available.
+// Unseal always fails in this build: see Available.
 func (Sealer) Unseal([]byte) ([]byte, error) { return nil, errNoCgo }

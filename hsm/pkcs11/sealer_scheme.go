@@ -38,8 +38,9 @@ type sealingScheme struct {
 	digest, mgf uint
 }
 
-// sealingSchemes are tried in this order. CBC precedes GCM because devices agree on who chooses its IV. The blob needs no authentication
-// of its own, since the keystore verifies the secret. OAEP does not rely on collision resistance, and some devices have only SHA-1.
+// sealingSchemes are tried in this order. CBC precedes GCM because devices agree on who chooses the IV for CBC. The blob needs no
+// authentication of its own, since the keystore verifies the secret. SHA-1 is allowed because OAEP does not rely on collision resistance,
+// and some devices have no other hash.
 var sealingSchemes = []sealingScheme{
 	{1, "RSA-OAEP with SHA-256", p11.CKK_RSA, p11.CKM_RSA_PKCS_OAEP, 0, sha256.New, p11.CKM_SHA256, p11.CKG_MGF1_SHA256},
 	{2, "RSA-OAEP with SHA-512", p11.CKK_RSA, p11.CKM_RSA_PKCS_OAEP, 0, sha512.New, p11.CKM_SHA512, p11.CKG_MGF1_SHA512},

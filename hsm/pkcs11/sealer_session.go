@@ -46,7 +46,8 @@ func (s Sealer) run(operation func(sealingKey, []byte) ([]byte, error), input []
 	return r, nil
 }
 
-// inSession ignores errors of the cleanup: they must not keep a node from starting once it has its secret.
+// inSession opens a session, logs in, finds the key and calls use. It ignores errors of the cleanup, because they must not keep a node from
+// starting once it has its secret.
 func (s Sealer) inSession(waiting *starting, pin []byte, use func(sealingKey) ([]byte, error)) (r sealerResult, err error) {
 	m, err := s.acquire()
 	if err != nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-// The seed is an HMAC key. It is not among nodeKeySearches, because a token is complete without it.
-// Its CKA_ID says whether it is original, so that one call creates both the key and that fact.
+// The seed is an HMAC key. It is not among nodeKeySearches, because a token is complete without a seed. The seed's CKA_ID says whether it
+// is original, so that one call both creates the key and records that fact.
 const (
 	labelSeed    = "conclave-seed"
 	seedOriginal = "original"
@@ -23,7 +23,7 @@ const (
 
 // MakeSeed implements hsm.Token.
 func (t *Token) MakeSeed(original bool) error {
-	release, err := t.turns.Administer(context.Background()) // like the node's keys, it is not interrupted
+	release, err := t.turns.Administer(context.Background()) // like the creation of the node's keys, this is not cancelled
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (t *Token) withSeed(use func(p11.SessionHandle, p11.ObjectHandle) error) er
 	})
 }
 
-// findSeed returns hsm.ErrNoSeed if there is none, and hsm.ErrTokenDamaged if there are several.
+// findSeed returns the seed's handle. It returns hsm.ErrNoSeed if the token has no seed, and hsm.ErrTokenDamaged if it has several.
 func (m *module) findSeed(w p11.SessionHandle) (p11.ObjectHandle, error) {
 	found, err := m.search(w, template{attr(p11.CKA_CLASS, p11.CKO_SECRET_KEY), attr(p11.CKA_TOKEN, true), attr(p11.CKA_LABEL, labelSeed)})
 	switch {
@@ -86,7 +86,7 @@ func (m *module) findSeed(w p11.SessionHandle) (p11.ObjectHandle, error) {
 	return found[0], m.isRestricted(w, found[0])
 }
 
-// seed generates the key. A device that cannot generate HMAC keys gets one in the way that it gets the master's bind key.
+// seed generates the seed. If the device cannot generate HMAC keys, the seed is imported in the same way as the master's bind key.
 func (k *keyMaker) seed(original bool) (p11.ObjectHandle, error) {
 	id := seedAdded
 	if original {
