@@ -9,7 +9,7 @@ import "strings"
 // Level says what an attacker needs besides a copy of a node's disk.
 type Level string
 
-// The levels, from the weakest.
+// These are the levels, from the weakest to the strongest.
 const (
 	PINOnly        Level = "PIN only"        // the soft token; its PIN opens the keystore on any machine
 	SealedKeystore Level = "sealed keystore" // the soft token; its keystore needs the PIN and a device
@@ -22,7 +22,7 @@ const (
 	sealedModel = softModel + ", keystore sealed by "
 )
 
-// SoftModel returns the model name of a soft token whose keystore is sealed by device. device is empty if none seals it.
+// SoftModel returns the model name of a soft token whose keystore is sealed by device. device is empty if the keystore is not sealed.
 func SoftModel(device string) string {
 	if device == "" {
 		return softModel
