@@ -11,10 +11,10 @@ import (
 
 var errDamagedCopy = fmt.Errorf("%w: the key's cached copy has changed in memory", hsm.ErrIntegrity)
 
-// memory is a list of views of the bytes that a working copy computes with. None of them changes while the copy is open.
+// memory is a list of views of the bytes that a working copy computes with. These bytes do not change while the copy is open.
 type memory [][]byte
 
-// checksum is CRC-32C, which finds every single wrong bit and has its own instruction. It is no defence against an attacker.
+// checksum returns the CRC-32C, which detects every single-bit error and has its own CPU instruction. It does not stop an attacker.
 func (m memory) checksum() (sum uint32) {
 	table := crc32.MakeTable(crc32.Castagnoli) // the library makes it once
 	for _, part := range m {
@@ -23,8 +23,8 @@ func (m memory) checksum() (sum uint32) {
 	return sum
 }
 
-// memoryOf finds the numbers and bytes that the given pointers and slices lead to. Libraries keep expanded keys in private fields,
-// and their encodings show only the seed, so this takes reflection, and keys of any type. It does not follow interfaces or
+// memoryOf finds the numbers and bytes that the given pointers and slices lead to. It needs reflection, and accepts keys of any type,
+// because libraries keep expanded keys in private fields and their encodings show only the seed. It does not follow interfaces or
 // functions, which lead to the curves that all keys share.
 func memoryOf(keys ...any) memory {
 	m := make(memory, 0, len(keys))

@@ -26,7 +26,7 @@ func (c *workingCopy) EncryptDerived(ctx context.Context, info, plaintext, aad [
 			if err != nil {
 				return nil, err
 			}
-			// This schedule lives for one call, and the checksum covers the key that it was derived from.
+			// This key schedule lives for only one call, and the checksum covers the key from which it was derived.
 			return (&cipherKey{aead: aead, second: aead}).encrypt(plaintext, aad)
 		})
 	})
@@ -71,7 +71,7 @@ func encryptConvergent(key, nonceKey, plaintext, aad []byte) ([]byte, error) {
 		return nil, err
 	}
 	aead, err := cipher.NewGCM(block)
-	if err != nil { // Go's FIPS 140-only mode allows no nonce of ours
+	if err != nil { // Go's FIPS 140-only mode does not let the caller choose the nonce
 		return nil, fmt.Errorf("%w: %w", hsm.ErrUnsupported, err)
 	}
 	mac := hmac.New(sha256.New, nonceKey)

@@ -127,7 +127,8 @@ func (t *Token) SealKeystore(ctx context.Context, pin []byte, device Device) err
 		return err
 	}
 	_, err := erased(func() (none struct{}, err error) {
-		seal, secret, err := newDeviceSeal(device, t.random) // outside the turn, so that a slow device cannot delay Token.Seal
+		// Before the administrative turn, so that a slow device cannot delay Token.Seal.
+		seal, secret, err := newDeviceSeal(device, t.random)
 		if err != nil {
 			return none, err
 		}
@@ -137,7 +138,7 @@ func (t *Token) SealKeystore(ctx context.Context, pin []byte, device Device) err
 			return none, err
 		}
 		defer release()
-		if err := t.checkPIN(pin); err != nil { // it may have changed meanwhile
+		if err := t.checkPIN(pin); err != nil { // the PIN may have changed meanwhile
 			return none, err
 		}
 		return none, t.rekey(pin, seal, secret)

@@ -13,7 +13,8 @@ import (
 
 // MakeSeed implements hsm.Token.
 func (t *Token) MakeSeed(original bool) error {
-	return storage{token: t}.withContents(context.Background(), func(c *contents) error { // like the node's keys, it is not interrupted
+	// Like the creation of the node's keys, this is not cancelled.
+	return storage{token: t}.withContents(context.Background(), func(c *contents) error {
 		if c.seed != nil {
 			return syncDirectory(filepath.Dir(t.file.path)) // an earlier call may have failed after its rename
 		}

@@ -15,15 +15,15 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keywrap"
 )
 
-// unwrapper has the key schedules of the masters that unwrap a key. Setting them up takes longer than the unwrapping.
+// unwrapper holds the key schedules of the master keys that unwrap a key. Setting up the schedules takes longer than the unwrapping.
 type unwrapper struct {
 	exportable bool
 	kek        cipher.Block
 	bind       hash.Hash
 }
 
-// spareUnwrapper lends the last one that was used to the next caller. Go's schedules are on the heap, where they can neither be locked
-// nor wiped, so the pointer is weak: a collection frees an unwrapper that is not in use, as it does one that nobody kept.
+// spareUnwrapper keeps the most recently used unwrapper for the next caller. Go's key schedules are on the heap, where they can be neither
+// locked nor wiped. The pointer is therefore weak: the garbage collector frees an idle unwrapper as if it had not been kept.
 type spareUnwrapper struct {
 	mu   sync.Mutex
 	last weak.Pointer[unwrapper]
@@ -37,8 +37,8 @@ func (s *spareUnwrapper) swap(u *unwrapper) *unwrapper {
 	return last
 }
 
-// unwrapKey checks everything that can be checked before the blob is touched, then unwraps it. The caller wipes the material, and
-// is counted in.
+// unwrapKey checks everything that can be checked before the blob is touched, and then unwraps the blob. The caller must have registered
+// its operation with the session (Begin), and must wipe the material.
 func (s *session) unwrapKey(k hsm.WrappedKey) ([]byte, error) {
 	if err := s.info.Wraps(k); err != nil {
 		return nil, err
@@ -47,7 +47,8 @@ func (s *session) unwrapKey(k hsm.WrappedKey) ([]byte, error) {
 	if err == nil {
 		return material, nil
 	}
-	// The stored key is blamed only if an intact master with new schedules fails too.
+	// The cached schedules or the master may be damaged in memory. The stored key is blamed only if new schedules fail
+	// too, and the master is intact.
 	material, err = s.unwrapWith(nil, k)
 	clear(material)
 	if err == nil {
