@@ -1,5 +1,5 @@
-// Package softfile is what a program may know about the embedded token's file without importing the token (hsm/soft): how the file
-// begins, the cost of its PIN, and why it may fail to open. It holds no secret.
+// Package softfile describes the embedded token's file for programs that do not import the token (hsm/soft): the file's first bytes, the
+// cost of hashing its PIN, and the reasons why it may fail to open. The package holds no secret.
 package softfile
 
 import (
@@ -12,16 +12,16 @@ import (
 // Magic is what a keystore begins with.
 const Magic = "CNCLVSFT"
 
-// ErrInUse: another Token, in this process or another, has the keystore open. Two writers would lose each other's masters.
+// ErrInUse means that another Token, in this or another process, has the keystore open. Two writers would overwrite each other's masters.
 var ErrInUse = errors.New("hsm/soft: the token is open elsewhere")
 
-// ErrSealingDevice means that the device that seals the keystore is not configured, has failed, or is a different one.
+// ErrSealingDevice means that the device that seals the keystore is not configured, has failed, or is the wrong device.
 //
 // The device's own error is included only as text. A missing device must not look like a missing keystore (fs.ErrNotExist), and a wrong
 // device PIN must not look like a wrong keystore PIN (hsm.ErrPIN), after which callers try a second PIN.
 var ErrSealingDevice = errors.New("hsm/soft: the sealing device cannot be used")
 
-// Argon2 is a cost of argon2id (RFC 9106).
+// Argon2 holds the cost parameters of argon2id (RFC 9106).
 type Argon2 struct {
 	Time      uint32 // passes, from 1
 	MemoryKiB uint32 // from 8 per thread
@@ -31,15 +31,15 @@ type Argon2 struct {
 // DefaultArgon2 is the second recommended choice of RFC 9106 §4 with two threads: about 0.1 s, once per start of a process.
 func DefaultArgon2() Argon2 { return Argon2{Time: 3, MemoryKiB: 64 << 10, Threads: 2} }
 
-// Limits of the cost. A token obeys the header of a file before anything in it is authenticated: without them a forged header
-// could claim all memory of the host, or keep a processor busy for days.
+// These constants limit the cost. A token uses the cost in a file's header before the file is authenticated. Without the limits, a forged
+// header could claim all memory of the host, or keep a processor busy for days.
 const (
 	maxArgon2Time      = 32
 	maxArgon2MemoryKiB = 512 << 10
 	maxArgon2Threads   = 16
 )
 
-// Validate checks the limits of a cost that somebody chose; zero stands for DefaultArgon2. hsm.ErrInput.
+// Validate returns hsm.ErrInput if a configured cost is outside the limits. The zero value is valid, and stands for DefaultArgon2.
 func (a Argon2) Validate() error {
 	if a == (Argon2{}) {
 		return nil
