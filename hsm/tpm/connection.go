@@ -19,7 +19,7 @@ const (
 	socketTimeout = time.Minute
 	// maxSocketPath is the longest path that fits into Linux's sockaddr_un.
 	maxSocketPath = 107
-	// maxLoaded is more objects or sessions than a TPM holds at once.
+	// maxLoaded exceeds the number of objects or sessions that a TPM can hold at once.
 	maxLoaded = 64
 )
 

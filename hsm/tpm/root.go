@@ -10,8 +10,8 @@ import (
 	"github.com/google/go-tpm/tpm2/transport"
 )
 
-// Handles of persistent storage root keys. The first is the conventional one, which all programs on a machine share. The second is for
-// machines where the first lacks noDA: replacing it would destroy what is sealed under it.
+// These are the handles of persistent storage root keys (SRKs). The first is the conventional handle, which all programs on a machine
+// share. The second is for machines whose shared SRK lacks noDA, because replacing that key would destroy what is sealed under it.
 const (
 	sharedSRK tpm2.TPMHandle = 0x81000001
 	secondSRK tpm2.TPMHandle = 0x81000002
@@ -26,7 +26,7 @@ type rootKey struct {
 	name   tpm2.TPM2BName
 }
 
-// newRoot computes the name itself instead of taking the TPM's, so that the name vouches for the key to which sessions are salted.
+// newRoot computes the key's name instead of trusting the TPM's answer, so that the name authenticates the key that salts the sessions.
 func newRoot(handle tpm2.TPMHandle, area tpm2.TPM2BPublic) (rootKey, error) {
 	public, err := area.Contents()
 	if err != nil {
@@ -61,10 +61,11 @@ func persistentRoot(t transport.TPM, handle tpm2.TPMHandle) (rootKey, error) {
 }
 
 // lockable reports whether the dictionary attack lockout applies to the key. A TPM counts each power cut after a use of such a key as a
-// wrong password, even if the key has none.
+// wrong password, even if the key has no password.
 func (r rootKey) lockable() bool { return !r.public.ObjectAttributes.NoDA }
 
-// chooseRoot prefers the derived key, because another program may replace a persistent one. It never returns a lockable key.
+// chooseRoot returns the SRK to seal under, which is never lockable. It prefers the derived key, because another program
+// may replace a persistent key.
 func chooseRoot(t transport.TPM) (rootKey, error) {
 	root, err := derivedRoot(t)
 	if !errors.Is(err, tpm2.TPMRCBadAuth) {
@@ -99,7 +100,7 @@ func findRoot(t transport.TPM, name []byte) (rootKey, error) {
 	return root, err
 }
 
-// session returns a session for one command. The salt keeps its key from anyone who listens on the bus.
+// session returns a session for one command. The salt hides the session key from anyone who listens on the bus.
 func (r rootKey) session(encryption tpm2.AuthOption) tpm2.Session {
 	const nonceSize = 16
 	return tpm2.HMAC(tpm2.TPMAlgSHA256, nonceSize, tpm2.Salted(r.handle, r.public), encryption)

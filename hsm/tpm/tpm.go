@@ -41,7 +41,8 @@ var (
 type Device struct {
 	// Path is a character device such as /dev/tpmrm0, or the Unix socket of a software TPM. There is no default.
 	Path string
-	// Lockable, if not nil, is called by Unseal if the blob's storage root key lacks noDA. lockedOut says whether Unseal fails for that.
+	// Lockable, if not nil, is called by Unseal if the blob's storage root key lacks noDA. lockedOut says whether Unseal
+	// fails because the TPM is locked out.
 	Lockable func(lockedOut bool)
 }
 
@@ -127,7 +128,7 @@ func (d Device) Unseal(blob []byte) (secret []byte, err error) {
 	return secret, err
 }
 
-// lockout returns ErrLockout with the ways to end it.
+// lockout returns ErrLockout, with advice on how to end the lockout.
 func lockout(t transport.TPM) error {
 	const reset = "end the lockout with: tpm2_dictionarylockout --clear-lockout"
 	reply, err := tpm2.GetCapability{
