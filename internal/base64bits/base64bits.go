@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-// ErrTrailing follows the name of the field. It never quotes the value, which may be a secret.
+// ErrTrailing is worded to follow the name of a field. It never quotes the value, which may be a secret.
 var ErrTrailing = errors.New("is not base64: no encoder ends a value like this (non-zero trailing bits); encode the value first")
 
 // Check returns ErrTrailing if decoding the text would drop bits. It takes both alphabets, with or without padding and line ends.
