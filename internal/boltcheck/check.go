@@ -11,26 +11,26 @@ import (
 // Layout is what the owner of a file knows about it.
 type Layout struct {
 	PageBytes int
-	FreeList  bool // the file has one, because it is written without bbolt's NoFreelistSync
+	FreeList  bool // the file has a free list, because it is written without bbolt's NoFreelistSync
 	// Bucket is called with each bucket's name, and Key with each key. Check returns their errors. Either may be nil.
 	Bucket func(name []byte) error
 	Key    func(bucket, key []byte) error
 }
 
-// Damage is the error for a file whose structure is invalid, as opposed to one that could not be read.
+// Damage is the error for a file whose structure is invalid, as opposed to a file that could not be read.
 type Damage string
 
 func (d Damage) Error() string { return string(d) }
 
 func badPage(id uint64, fault string) Damage { return Damage(fmt.Sprintf("page %d %s", id, fault)) }
 
-// A page begins with u64 id ‖ u16 type ‖ u16 count ‖ u32 further pages, in the machine's byte order.
+// A page begins with u64 id ‖ u16 type ‖ u16 count ‖ u32 number of overflow pages, in the machine's byte order.
 const (
 	headerBytes                        = 16
 	headerType, headerCount, headerRun = 8, 10, 12 // offsets
 	branchPage, leafPage, freeListPage = 0x01, 0x02, 0x10
 
-	// maxRunBytes bounds the memory that a damaged number of further pages can take.
+	// maxRunBytes bounds the memory that a damaged number of overflow pages can make the checker allocate.
 	maxRunBytes = 1 << 30
 )
 
@@ -102,7 +102,7 @@ func (c *checker) validMeta(meta []byte) bool {
 		native.Uint64(meta[metaChecksum:]) == sum.Sum64()
 }
 
-// claim fails unless a page exists and has no other use. That also ends every cycle.
+// claim marks a page as used. It fails if the page does not exist or is already used, which also stops the walk at a cycle.
 func (c *checker) claim(id uint64) error {
 	if id < metaPages || id >= uint64(len(c.claimed)) {
 		return badPage(id, "is out of bounds")
@@ -114,7 +114,7 @@ func (c *checker) claim(id uint64) error {
 	return nil
 }
 
-// read claims and returns a page with its further pages.
+// read claims and returns a page with its overflow pages.
 func (c *checker) read(id uint64) ([]byte, error) {
 	if err := c.claim(id); err != nil {
 		return nil, err
@@ -143,7 +143,7 @@ func (c *checker) read(id uint64) ([]byte, error) {
 	return page, err
 }
 
-// freeList checks a page of u64 ids. bbolt would overwrite a listed page, so no tree may have it.
+// freeList checks the free list, a page of u64 ids. bbolt would overwrite a listed page, so such a page must not be part of a tree.
 func (c *checker) freeList(id uint64) error {
 	page, err := c.read(id)
 	if err != nil {

@@ -11,7 +11,7 @@ const (
 	maxDepth = 32
 )
 
-// element is an entry of a branch, which has a key and a child, or of a leaf, which has all but the child.
+// element is an entry of a page. A branch's element has a key and a child. A leaf's element has a key, a value and flags.
 type element struct {
 	key, value []byte
 	flags      uint32
@@ -66,7 +66,7 @@ func (c *checker) tree(id uint64, within subtree) error {
 	return c.node(id, page, within)
 }
 
-// node is tree for a page that has been read.
+// node checks a page that has already been read, and all pages below it.
 func (c *checker) node(id uint64, page []byte, within subtree) error {
 	kind := native.Uint16(page[headerType:])
 	count := int(native.Uint16(page[headerCount:]))
