@@ -7,15 +7,16 @@ import (
 	"syscall"
 )
 
-// These are the largest shares, in connections. A new listener uses one of them, or adds its own to allShares.
+// These constants are the largest shares, in connections. A new listener uses one of these shares, or adds a new share to allShares.
 const (
 	// Clients are authenticated connections of all client protocols together.
 	Clients = 4096
-	// Unauthenticated are the other connections of those protocols.
+	// Unauthenticated are the client connections that have not authenticated.
 	Unauthenticated = 512
-	// PeerHandshakes are pending at the cluster port. Members' hosts have one such share, and all others have another.
+	// PeerHandshakes are pending handshakes at the cluster port. Members' hosts have one such share, and all other hosts have another.
 	PeerHandshakes = 128
-	// NonMembers have finished that handshake. Joining nodes have one such share, and all others have another.
+	// NonMembers are peers that finished the handshake and are not members. Joining nodes have one such share, and other
+	// peers have another.
 	NonMembers = 32
 	// Gossip are inbound TCP connections of the gossip protocol.
 	Gossip = 64
@@ -28,7 +29,7 @@ const (
 const (
 	// Ample is the lowest limit at which no share is reduced. It leaves three eighths as the reserve.
 	Ample = allShares * 8 / 5
-	// minReserve holds the files and the peers of a node in a small cluster.
+	// minReserve is enough for the files and the peer connections of a node in a small cluster.
 	minReserve = 128
 	// minShare keeps a listener usable: a member or a ceremony opens several connections at once.
 	minShare = 8
