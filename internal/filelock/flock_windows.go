@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// lockedByte is beyond the end of any file. Windows enforces its locks, so one on the content would keep readers out.
+// lockedByte returns an offset beyond the end of any file. Windows enforces its locks, so a lock on the content would keep readers out.
 func lockedByte() *windows.Overlapped { return &windows.Overlapped{OffsetHigh: 1 << 30} }
 
 func lock(f *os.File, flags uint32) error {
@@ -27,8 +27,9 @@ func Try(f *os.File) error {
 // Wait locks f, and waits for as long as another file holds the lock.
 func Wait(f *os.File) error { return lock(f, 0) }
 
-// OpenDir opens the file whose lock stands for a directory. Windows cannot lock a directory, so this is an empty file in it, which stays.
-// A directory in which that file cannot be created is opened itself, and then behaves like a file system without locks.
+// OpenDir opens the file whose lock stands for a directory. Windows cannot lock a directory, so OpenDir creates an empty
+// file in it, which is never removed. If that file cannot be created, OpenDir opens the directory itself, which then
+// behaves like a file system without locks.
 func OpenDir(dir string) (*os.File, error) {
 	if f, err := os.OpenFile(filepath.Join(dir, ".conclave.lock"), os.O_RDONLY|os.O_CREATE, 0o600); err == nil {
 		return f, nil
