@@ -1,4 +1,4 @@
-// Package hmackey tells the owner of an HMAC secret how to bring it to the size that an import needs, which is that of the hash.
+// Package hmackey tells the owner of an HMAC secret how to convert it to the size that an import needs, which is the hash's output size.
 package hmackey
 
 import (
@@ -16,8 +16,8 @@ var hashes = map[string]struct {
 	"hmac-sha512": {sha512.Size, sha512.BlockSize, "openssl dgst -sha512 -binary FILE"},
 }
 
-// Advice returns the conversion that keeps the MACs of a secret of size bytes (RFC 2104 §2), or says that there is none.
-// It is empty if the size fits, if there is no secret, or if the algorithm is not an HMAC.
+// Advice explains how to convert a secret of size bytes without changing its MACs (RFC 2104 §2), or says that this is impossible. It
+// returns "" if the size fits, if there is no secret, or if the algorithm is not an HMAC.
 func Advice(algorithm string, size int) string {
 	switch hash, isHMAC := hashes[algorithm]; {
 	case !isHMAC || size <= 0 || size == hash.size:
