@@ -1,4 +1,4 @@
-// Package progress lets a long read say how far it is, without knowing whether anybody watches.
+// Package progress lets a long read report its progress, without knowing whether the progress is displayed.
 package progress
 
 import "context"
@@ -14,12 +14,12 @@ type Display func(total int64, unit string) Meter
 
 type displayKey struct{}
 
-// With returns a context whose reads are shown on a display; nil: on none.
+// With returns a context whose reads are shown on the display d. If d is nil, they are not shown.
 func With(ctx context.Context, d Display) context.Context {
 	return context.WithValue(ctx, displayKey{}, d)
 }
 
-// Start returns a meter of the context's display, or one that does nothing. The caller ends it.
+// Start returns a meter on the context's display, or a meter that does nothing if there is no display. The caller calls End.
 func Start(ctx context.Context, total int64, unit string) Meter {
 	if d, _ := ctx.Value(displayKey{}).(Display); d != nil {
 		return d(total, unit)
