@@ -1,5 +1,5 @@
-// Package seed gives every fault campaign and property test the one number from which it draws its operations. The number is that of
-// the flag -seed, or else of the variable CONCLAVE_SEED, or else 1. Only tests and the chaos campaign import this package.
+// Package seed provides the seed from which every fault campaign and property test draws its operations. The seed comes from the flag
+// -seed, or else from the variable CONCLAVE_SEED, and defaults to 1. Only tests and the chaos campaign import this package.
 //
 // A seed fixes what a test decides: its operations, their arguments, its faults and its pauses. For a test without goroutines, that is
 // the whole run. A seed does not fix the scheduling of goroutines and processes, Raft's election timers, the order of maps, key material
@@ -20,7 +20,7 @@ import (
 
 const variable = "CONCLAVE_SEED"
 
-// ErrInvalid means that the flag or the variable is no seed. Zero is refused because rapid takes it as a request for a random seed.
+// ErrInvalid means that the flag or the variable is not a valid seed. Zero is refused because rapid would then choose a random seed.
 var ErrInvalid = errors.New("a seed is a whole number from 1")
 
 var given = flag.String("seed", "", "the `number` that chooses operations and faults (default $"+variable+", or 1)")
@@ -61,14 +61,14 @@ func Of(t testing.TB) uint64 {
 	return seed
 }
 
-// Stream returns the generator of one named party. Parties have their own, so that how often one draws does not affect the others.
+// Stream returns the generator for one named party. Each party has its own generator, so that its draws do not affect other parties.
 func Stream(seed uint64, name string) *rand.Rand {
 	sum := fnv.New64a()
 	_, _ = sum.Write([]byte(name)) // it never fails
 	return rand.New(rand.NewPCG(seed, sum.Sum64()))
 }
 
-// Rand returns the generator of a test that needs only one. It does not depend on which other tests run.
+// Rand returns a generator for a test that needs only one. Its output does not depend on which other tests run.
 func Rand(t testing.TB) *rand.Rand {
 	t.Helper()
 	return Stream(Of(t), t.Name())
