@@ -15,7 +15,7 @@ import (
 )
 
 // configure sets rapid's flags once, because parallel tests read them. It reports whether rapid uses our seed. An explicit -rapid.seed
-// wins: rapid prints one that starts at the failing case.
+// takes precedence, because rapid prints such a seed to start at the failing case.
 var configure = sync.OnceValues(func() (ours bool, err error) {
 	ours = true
 	flag.Visit(func(f *flag.Flag) { ours = ours && f.Name != "rapid.seed" })
