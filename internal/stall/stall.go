@@ -34,7 +34,7 @@ const (
 	cleanupTime = 2 * time.Second
 )
 
-// abandoned counts the abandoned calls that have not returned, by path. It belongs to the process, as their threads do.
+// abandoned counts the abandoned calls that have not returned, by path. It is global because their threads belong to the whole process.
 var abandoned = struct {
 	sync.Mutex
 	calls map[string]int
@@ -65,7 +65,7 @@ func Within(ctx context.Context, path string, limit time.Duration, call func() e
 	return run(ctx, path, limit, 0, func(*Progress) error { return call() })
 }
 
-// Write runs a call that changes files at path, or transfers large ones. The call extends its deadline through Progress.
+// Write runs a call that changes files at path, or transfers large files. The call extends its deadline through Progress.
 func Write(ctx context.Context, path string, call func(*Progress) error) error {
 	return run(ctx, path, writeLimit, cleanupTime, call)
 }
@@ -95,7 +95,7 @@ func run(ctx context.Context, path string, limit, cleanup time.Duration, call fu
 	p := &Progress{deadline: time.NewTimer(limit), limit: limit, cancelled: ctx.Err}
 	defer p.deadline.Stop()
 	done := make(chan error, 1)
-	counted := false // in abandoned, whose lock guards it
+	counted := false // whether the call is counted in abandoned, whose lock guards this variable
 	go func() {
 		err := call(p)
 		abandoned.Lock()
@@ -135,13 +135,13 @@ type Progress struct {
 	cancelled func() error
 }
 
-// Transfer restarts the deadline, and extends it for the rest of the call by the time that so many bytes may take.
+// Transfer restarts the deadline. It also extends the limit, for the rest of the call, by the time that the given bytes may take.
 func (p *Progress) Transfer(bytes int) {
 	p.limit += time.Duration(bytes) * (time.Second / slowestRate)
 	p.deadline.Reset(p.limit)
 }
 
-// Stream lets produce write to w. Only the time inside w counts, and writes fail once the call is cancelled or abandoned.
+// Stream lets produce write to w. Only time spent in w counts towards the deadline. Writes fail once the call is cancelled or abandoned.
 func (p *Progress) Stream(w io.Writer, produce func(io.Writer) error) error {
 	return p.untimed(func() error { return produce(timedWriter{w, p}) })
 }
