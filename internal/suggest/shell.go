@@ -42,7 +42,7 @@ func (s Shell) Word(text string) string {
 	return s.Quote(text)
 }
 
-// isPlain reports whether the shell gives no character of the text a meaning.
+// isPlain reports whether the text needs no quotes, because none of its characters is special to the shell.
 func (s Shell) isPlain(text string) bool {
 	anywhere, inside := "_./:-+@,%", "=~" // zsh expands =NAME, and bash expands ~ also after = and :
 	if s == PowerShell {

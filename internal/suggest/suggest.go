@@ -15,9 +15,9 @@ import (
 //
 //	suggest.Command("conclave key suspend %s --reason %s", name, reason)
 //
-// The pattern is a constant. Its own words are printed as they stand. A word with a verb (such as %s or %d, without an index,
-// and never %q) becomes exactly one argument, and is quoted if necessary. A Part in the place of a whole word adds its own words.
-// The word after a flag is taken for the flag's value, so write positional arguments before a flag that takes no value.
+// The pattern is a constant. Its words without a formatting verb are printed unchanged. A word with a verb (such as %s or %d, without an
+// index, and never %q) becomes exactly one argument, and is quoted if necessary. A Part that fills a whole word adds its own words. The
+// word after a flag is treated as the flag's value, so write positional arguments before a flag that takes no value.
 func Command(pattern string, values ...any) string { return Args(pattern, values...).String() }
 
 // Part is a sequence of arguments, such as a flag that a command has only sometimes. The zero Part adds nothing.
@@ -34,7 +34,7 @@ type wordKind int
 const (
 	literal  wordKind = iota // from a pattern, and never quoted
 	value                    // quoted, and never read as a flag
-	verbatim                 // quoted, but a flag if it looks like one
+	verbatim                 // quoted, but read as a flag if it begins with a dash
 )
 
 func (w word) isFlag() bool { return w.kind != value && w.hasDash() }
@@ -73,7 +73,7 @@ func expand(field string, values []any) Part {
 	return Part{{fmt.Sprintf(field, values...), value}}
 }
 
-// Words returns arguments that are already in the form that their program reads, such as those of the running process.
+// Words returns arguments that are already in the form that their program reads, such as the arguments of the running process.
 func Words(args ...string) Part {
 	part := make(Part, len(args))
 	for i, arg := range args {
@@ -82,7 +82,7 @@ func Words(args ...string) Part {
 	return part
 }
 
-// Each repeats a pattern with one verb for each of the values, as a repeatable flag needs it.
+// Each repeats a pattern, which has one verb, for each of the values. Use it for a repeatable flag.
 func Each[S ~string](pattern string, values []S) (part Part) {
 	for _, v := range values {
 		part = append(part, Args(pattern, v)...)
@@ -95,8 +95,8 @@ func (p Part) With(pattern string, values ...any) Part {
 	return slices.Concat(p, Args(pattern, values...))
 }
 
-// Fill puts a value in the place of a placeholder, such as NAME, in a text with finished commands. It leaves longer words and
-// quoted arguments alone, because those are users' text. The value must not begin with a dash.
+// Fill replaces a placeholder, such as NAME, with a value in a text that contains finished commands. It does not change longer words or
+// quoted arguments, because they are users' text. The value must not begin with a dash.
 func Fill(text, placeholder, value string) string {
 	return argument.ReplaceAllStringFunc(text, func(found string) string {
 		if rest, is := strings.CutPrefix(found, " "+placeholder); is && strings.Trim(rest, ".,;:)") == "" {
