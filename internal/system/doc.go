@@ -1,8 +1,8 @@
-// Package system hides the differences between Linux, macOS and Windows from the packages above it, so that those need no build tags.
+// Package system hides the differences between Linux, macOS and Windows, so that the packages above it need no build tags.
 //
-// A node runs only on Linux, but its code is part of the program on every system, because the help is the same everywhere. What only a
-// node needs is in node_linux.go, and fails with errors.ErrUnsupported elsewhere. Secret files are the subject of internal/wholefile,
-// and the terminal that of cmd/internal/terminal.
+// A node runs only on Linux, but its code is part of the program on every system, because the help is the same everywhere. Functions that
+// only a node needs are in node_linux.go, and fail with errors.ErrUnsupported elsewhere. internal/wholefile handles secret files, and
+// cmd/internal/terminal handles the terminal.
 package system
 
 // Inode is what a Unix file system records about a file, beyond fs.FileInfo.

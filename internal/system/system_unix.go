@@ -15,7 +15,7 @@ import (
 // NoFollow is the flag of os.OpenFile that does not follow a symbolic link.
 const NoFollow = syscall.O_NOFOLLOW
 
-// Errors that have other numbers on Windows than package syscall gives them.
+// On Windows, these errors have numbers that differ from the constants in package syscall.
 const (
 	ErrBrokenPipe         = syscall.EPIPE
 	ErrConnectionRefused  = syscall.ECONNREFUSED
@@ -23,7 +23,7 @@ const (
 	ErrFamilyUnsupported  = syscall.EAFNOSUPPORT
 )
 
-// InodeOf returns false on Windows, and for a file that is not the operating system's.
+// InodeOf returns a file's inode data. It returns false on Windows, and if info does not come from the operating system.
 func InodeOf(info fs.FileInfo) (Inode, bool) {
 	s, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// What is not described here is described in system_unix.go.
+// system_unix.go documents the names that have no comment here.
 
 const NoFollow = windows.O_FILE_FLAG_OPEN_REPARSE_POINT
 
@@ -29,7 +29,7 @@ func InodeOf(fs.FileInfo) (Inode, bool) { return Inode{}, false }
 // SyncDir does nothing, because Windows cannot flush a directory. Package wholefile asks for renames that are written through.
 func SyncDir(string) error { return nil }
 
-// Shell uses cmd.exe, which does not parse its command line in the way for which package exec quotes arguments.
+// Shell uses cmd.exe. It builds the command line itself, because cmd.exe does not understand the quoting of package exec.
 func Shell(ctx context.Context, line string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, cmp.Or(os.Getenv("ComSpec"), "cmd.exe"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{CmdLine: `cmd.exe /d /s /c "` + line + `"`}
@@ -44,7 +44,7 @@ func Browse(address string) error {
 	return windows.ShellExecute(0, nil, target, nil, nil, windows.SW_SHOWNORMAL)
 }
 
-// Inherited knows only standard input. Any other number would be taken for a handle, and could be one of the runtime's own.
+// Inherited supports only standard input. Any other number would be treated as a handle, which could belong to the Go runtime.
 func Inherited(fd int, _ string) (*os.File, error) {
 	if fd != 0 {
 		return nil, fmt.Errorf("a program on Windows has no descriptor %d; use 0 for standard input, or a file", fd)
