@@ -11,18 +11,18 @@ import (
 // Runner is a [testing.M].
 type Runner interface{ Run() int }
 
-// Suite is the tests of a package that has long ones.
+// Suite runs the tests of a package that has long tests.
 type Suite struct {
 	m     Runner
 	short string // the pattern of the only tests that run under -short; empty if each test decides for itself
 }
 
-// Long returns tests that run as under -short, unless the caller asks for the long ones:
+// Long returns a Suite that runs as under -short, unless the user asks for the long tests:
 //
 //	func TestMain(m *testing.M) { os.Exit(testgate.Long(m).Run()) }
 func Long(m Runner) Suite { return Suite{m: m} }
 
-// AllBut declares every test long except those named, so that they need not skip themselves. A -run flag overrides it.
+// AllBut declares every test long except the named tests, so that long tests need not skip themselves. A -run flag overrides it.
 func (s Suite) AllBut(short ...string) Suite {
 	s.short = "^(" + strings.Join(short, "|") + ")$"
 	return s
