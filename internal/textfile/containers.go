@@ -18,7 +18,8 @@ import (
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
-// Passphrase returns the passphrase of a file, which the caller wipes. It is called only if the file needs one. nil: there is none.
+// Passphrase returns the passphrase of a file, which the caller wipes. It is called only if the file is encrypted. A nil Passphrase means
+// that no passphrase is available.
 type Passphrase func() ([]byte, error)
 
 var (
@@ -28,7 +29,7 @@ var (
 	ErrPassphrase = errors.New("the passphrase is wrong")
 )
 
-// The starts of files in DER, in hexadecimal.
+// These patterns match the first bytes of DER files, written in hexadecimal.
 var (
 	startPKCS12    = lazyregexp.New(`^30(80|82....|83......)02010330`)
 	startPKCS7     = lazyregexp.New(`^30.{2,8}06092a864886f70d010702`)
@@ -113,7 +114,7 @@ func unpackPEM(file []byte, passphrase Passphrase) (all []*pem.Block, packed boo
 	return all, packed, err
 }
 
-// ask returns the passphrase for what a file holds. cure is the command that decrypts it.
+// ask returns the passphrase. If p is nil, the error names the encrypted object (what) and the command that decrypts it (cure).
 func (p Passphrase) ask(what, cure string) ([]byte, error) {
 	if p == nil {
 		return nil, fmt.Errorf("%s is %w; to decrypt it: %s", what, ErrLocked, cure)
@@ -136,8 +137,8 @@ func certificateBlocks(all []*x509.Certificate) (blocks []*pem.Block) {
 	return blocks
 }
 
-// AsChain orders certificates so that each is followed by its issuer, and removes duplicates. It keeps the order of those that do not form
-// exactly one chain. It compares names and key identifiers, and verifies nothing.
+// AsChain orders certificates so that each is followed by its issuer, and removes duplicates. If the certificates do not form exactly one
+// chain, it keeps their order. It compares names and key identifiers, and verifies no signature.
 func AsChain(given []*x509.Certificate) []*x509.Certificate {
 	var all []*x509.Certificate
 	seen := map[string]bool{}
@@ -146,7 +147,7 @@ func AsChain(given []*x509.Certificate) []*x509.Certificate {
 			all, seen[string(c.Raw)] = append(all, c), true
 		}
 	}
-	const longest = 16 // more are a bundle of roots
+	const longest = 16 // a longer list is a bundle of roots, not a chain
 	if len(all) > longest {
 		return all
 	}
@@ -177,7 +178,7 @@ func damaged(what string, err *error) {
 	}
 }
 
-// isPKCS7 also looks at the content, because Windows labels it CERTIFICATE.
+// isPKCS7 checks a block's content as well as its type, because Windows labels PKCS #7 data as CERTIFICATE.
 func isPKCS7(block *pem.Block) bool {
 	return block.Type == "PKCS7" || block.Type == "CMS" || starts(block.Bytes, startPKCS7)
 }
@@ -257,7 +258,8 @@ func openPKCS8(der []byte, passphrase Passphrase) (_ []*pem.Block, err error) {
 	switch {
 	case err == nil:
 		return keyBlock(key)
-	case len(secret) == 0 || strings.Contains(err.Error(), "incorrect password"): // the library has no sentinel, and cannot tell the two apart
+	// The library has no sentinel error, and cannot tell a wrong passphrase from an unsupported key type.
+	case len(secret) == 0 || strings.Contains(err.Error(), "incorrect password"):
 		return nil, fmt.Errorf("%w, or the key is not RSA, Ed25519, X25519 or on a NIST curve; decrypt such a key with: %s",
 			ErrPassphrase, cureKey)
 	}

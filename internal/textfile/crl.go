@@ -37,7 +37,7 @@ func RevocationList(file []byte) (*x509.RevocationList, error) {
 	return list, nil
 }
 
-// signatureAlgorithms are those of a CRL of version 1, by their object identifiers.
+// signatureAlgorithms maps object identifiers to the signature algorithms of a version 1 CRL.
 var signatureAlgorithms = map[string]x509.SignatureAlgorithm{
 	"1.2.840.113549.1.1.5": x509.SHA1WithRSA, "1.2.840.113549.1.1.11": x509.SHA256WithRSA, "1.2.840.113549.1.1.12": x509.SHA384WithRSA,
 	"1.2.840.113549.1.1.13": x509.SHA512WithRSA, "1.2.840.10045.4.3.2": x509.ECDSAWithSHA256, "1.2.840.10045.4.3.3": x509.ECDSAWithSHA384,

@@ -27,12 +27,12 @@ func isJWK(file []byte) bool {
 	return jwkStart.Match(text)
 }
 
-// openJWK reads a key (RFC 7517), or a set with exactly one. A public key with a chain (x5c) becomes that chain.
+// openJWK reads a JSON Web Key (RFC 7517), or a set with exactly one key. For a public key with a chain (x5c), it returns that chain.
 func openJWK(file []byte) ([]*pem.Block, error) {
 	text := Unmarked(file)
 	defer clear(text)
 	var set struct{ Keys []json.RawMessage }
-	if err := json.Unmarshal(text, &set); err != nil { // its error may quote the secret
+	if err := json.Unmarshal(text, &set); err != nil { // err is dropped because it may quote the secret
 		return nil, errors.New("the JSON Web Key is not valid JSON, or the file has more than one")
 	}
 	for _, one := range set.Keys {
@@ -61,14 +61,14 @@ func openJWK(file []byte) ([]*pem.Block, error) {
 		blocks, err := keyBlock(jwk.Key)
 		return append(blocks, certificateBlocks(jwk.Certificates)...), err
 	}
-	if len(jwk.Certificates) > 0 { // the library has compared the first with the key
+	if len(jwk.Certificates) > 0 { // the library has checked that the first certificate matches the key
 		return certificateBlocks(jwk.Certificates), nil
 	}
 	der, err := x509.MarshalPKIXPublicKey(jwk.Key)
 	return []*pem.Block{{Type: "PUBLIC KEY", Bytes: der}}, err
 }
 
-// mismatched reports whether the public members belong to another key than the private one. For RSA the library checks that.
+// mismatched reports whether the JWK's public members do not belong to its private key. For RSA, the library checks this itself.
 func mismatched(jwk jose.JSONWebKey) bool {
 	switch key := jwk.Key.(type) {
 	case ed25519.PrivateKey:

@@ -14,11 +14,11 @@ import (
 	"github.com/youmark/pkcs8"
 )
 
-// maxIterations takes some seconds, and is far above what tools write. A damaged count could take days.
+// maxIterations bounds PBKDF2 to a few seconds, and is far above the counts that tools write. A damaged count could otherwise take days.
 const maxIterations = 20_000_000
 
-// pbkdf2Parameters are those of RFC 8018 appendix A.2. They replace the library's, which lack the optional key length,
-// SHA-384 and SHA-512.
+// pbkdf2Parameters are the parameters of RFC 8018 appendix A.2. They replace the library's type, which lacks the optional
+// key length, SHA-384 and SHA-512.
 type pbkdf2Parameters struct {
 	Salt       []byte
 	Iterations int

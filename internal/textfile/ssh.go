@@ -30,7 +30,7 @@ func openSSH(block *pem.Block, passphrase Passphrase) ([]*pem.Block, error) {
 			return nil, ErrPassphrase
 		}
 	}
-	if err != nil { // its text may show what it read
+	if err != nil { // err is dropped because it may quote the key file
 		return nil, errors.New("the OpenSSH private key cannot be read: it is damaged, belongs to a security key, or has a cipher other " +
 			"than aes256-ctr and aes256-cbc; check it with: ssh-keygen -y -f FILE")
 	}
