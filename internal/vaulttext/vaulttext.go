@@ -8,14 +8,14 @@ import (
 	"strconv"
 )
 
-// StrictOption is the mount option that refuses the parameter encryption_context where it binds nothing, as with every
-// ciphertext in this form. The state machine stores the option like any that it does not know.
+// StrictOption is the mount option that refuses the parameter encryption_context where it would not be bound to the ciphertext, as with
+// every ciphertext in this form. The state machine stores the option like any other option that it does not know.
 const StrictOption = "strict_encryption_context"
 
 // Prefix begins the text form.
 const Prefix = "vault:v"
 
-// afterPrefix ignores the byte order mark and the white space that a file adds.
+// afterPrefix returns the text after Prefix. It ignores a byte order mark and surrounding white space, which a file may add.
 func afterPrefix(text []byte) ([]byte, bool) {
 	return bytes.CutPrefix(bytes.Trim(bytes.TrimPrefix(text, []byte("\ufeff")), " \t\r\n"), []byte(Prefix))
 }
