@@ -12,11 +12,12 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// opening are the rights by which an account can read or change a file's content, or give itself that right.
+// opening is the set of rights by which an account can read or change a file's content, or give itself that right.
 const opening = windows.FILE_READ_DATA | windows.FILE_WRITE_DATA | windows.FILE_APPEND_DATA | windows.WRITE_DAC | windows.WRITE_OWNER |
 	windows.GENERIC_READ | windows.GENERIC_WRITE | windows.GENERIC_ALL
 
-// privileged accounts are what root is on Unix, or stand for the file's owner. Every file in a user's profile names the first two.
+// privileged lists the accounts that correspond to root on Unix, or that stand for the file's owner. The access list of every file in a
+// user's profile names the first two.
 var privileged = []windows.WELL_KNOWN_SID_TYPE{
 	windows.WinLocalSystemSid, windows.WinBuiltinAdministratorsSid, windows.WinCreatorOwnerSid, windows.WinCreatorOwnerRightsSid,
 }
@@ -41,7 +42,7 @@ func onlyThisUser() (*windows.SECURITY_DESCRIPTOR, error) {
 	return windows.SecurityDescriptorFromString("D:P(A;;FA;;;" + me.String() + ")(A;;FA;;;SY)")
 }
 
-// CheckPrivate refuses the file of a secret, or a folder, whose access list lets in anyone but its owner, this user and the privileged.
+// CheckPrivate refuses a secret's file or folder if its access list admits anyone but the owner, this user and the privileged accounts.
 func CheckPrivate(path string, _ fs.FileInfo) error {
 	others, err := othersWithAccess(path)
 	if err != nil {
@@ -60,7 +61,7 @@ func CheckPrivate(path string, _ fs.FileInfo) error {
 		path, strings.Join(names, ", "), RestrictCommand(path))
 }
 
-// othersWithAccess disregards entries that deny access, and so errs on the side of refusing.
+// othersWithAccess returns the untrusted accounts that can open path. It ignores entries that deny access, and so may list too many.
 func othersWithAccess(path string) (others []*windows.SID, _ error) {
 	me, err := thisUser()
 	if err != nil {
@@ -72,7 +73,7 @@ func othersWithAccess(path string) (others []*windows.SID, _ error) {
 	}
 	var list *windows.ACL
 	if d != nil {
-		list, _, _ = d.DACL() // it fails only if there is none
+		list, _, _ = d.DACL() // DACL fails only if there is no access list
 	}
 	if list == nil {
 		everyone, err := windows.CreateWellKnownSid(windows.WinWorldSid)
@@ -108,15 +109,15 @@ func RestrictCommand(path string) string {
 	if me, err := thisUser(); err == nil {
 		command += " /grant:r *" + me.String() + ":F"
 	}
-	others, _ := othersWithAccess(path) // inherited entries, which are the usual case, go anyway
+	others, _ := othersWithAccess(path) // /inheritance:r removes inherited entries anyway, which are the usual case
 	for _, sid := range others {
 		command += " /remove:g *" + sid.String()
 	}
 	return command
 }
 
-// copyPermissions gives a file the access list of another, and lets it inherit nothing. The other may have been moved there from a private
-// folder, and then its present folder would let more people in.
+// copyPermissions gives the draft the access list of the file from, and turns off inheritance. That file may have been moved from a private
+// folder, and inheriting from its present folder would then admit more people.
 func copyPermissions(draft *os.File, from string, _ fs.FileInfo) error {
 	to := draft.Name()
 	d, err := windows.GetNamedSecurityInfo(from, windows.SE_FILE_OBJECT, windows.DACL_SECURITY_INFORMATION)
@@ -126,7 +127,7 @@ func copyPermissions(draft *os.File, from string, _ fs.FileInfo) error {
 	if d == nil {
 		return nil // the file system has no access lists
 	}
-	list, _, _ := d.DACL() // it fails only if there is none
+	list, _, _ := d.DACL() // DACL fails only if there is no access list
 	if list == nil {
 		return nil
 	}
@@ -140,7 +141,7 @@ func copyPermissions(draft *os.File, from string, _ fs.FileInfo) error {
 	if err := d.SetControl(windows.SE_DACL_PROTECTED, windows.SE_DACL_PROTECTED); err != nil {
 		return err
 	}
-	// Unlike SetNamedSecurityInfo, this sets the list as it is, and never merges that of the folder into it.
+	// Unlike SetNamedSecurityInfo, SetKernelObjectSecurity sets the list as it is, and never merges the folder's list into it.
 	f, err := createFile(to, windows.READ_CONTROL|windows.WRITE_DAC, nil, windows.OPEN_EXISTING)
 	if err != nil {
 		return err

@@ -7,8 +7,8 @@ import (
 	"os"
 )
 
-// SetAside gives a file the first free name of the form PATH.earlier-N, and returns that name. It is for a file that is in the way of a
-// new one, but that only its owner may decide to delete.
+// SetAside renames a file to the first free name of the form PATH.earlier-N, and returns that name. Use it for a file that is in the way of
+// a new file, but that only its owner may decide to delete.
 func SetAside(path string) (string, error) {
 	aside, err := FreeName(path + ".earlier")
 	if err != nil {

@@ -2,7 +2,7 @@ package wholefile
 
 import "golang.org/x/sys/unix"
 
-// searchOnly opens a folder in order to name files in it.
+// searchOnly is the flag that opens a folder only to refer to the files in it.
 const searchOnly = unix.O_RDONLY
 
 func renameExclusive(fromDir int, from string, toDir int, to string) error {

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// searchOnly opens a folder in order to name files in it, which needs no permission to list it.
+// searchOnly is the flag that opens a folder only to refer to the files in it, which needs no permission to list the folder.
 const searchOnly = unix.O_PATH
 
 func renameExclusive(fromDir int, from string, toDir int, to string) error {

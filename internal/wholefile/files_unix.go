@@ -17,7 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/internal/system"
 )
 
-// maxLinks is how many links a name may lead through: Linux's own limit.
+// maxLinks is the number of symbolic links that a path may lead through. It is Linux's own limit.
 const maxLinks = 40
 
 // createMovable creates a file that can be renamed and removed while it is open. It gets its mode when it is complete.
@@ -25,13 +25,13 @@ func createMovable(e entry, _ os.FileMode) (*os.File, error) {
 	return e.openFile(os.O_RDWR|os.O_CREATE|os.O_EXCL, privateMode)
 }
 
-// openMovable is createMovable for a file that exists. It follows no link.
+// openMovable opens an existing file so that it can be renamed and removed while it is open. It does not follow a symbolic link.
 func openMovable(e entry) (*os.File, error) { return e.openFile(os.O_RDWR, 0) }
 
-// openToRead does not wait if the name is a pipe.
+// openToRead opens the entry for reading. It does not block if the entry is a pipe.
 func (e entry) openToRead() (*os.File, error) { return e.openFile(os.O_RDONLY|unix.O_NONBLOCK, 0) }
 
-// at returns the entry as the system calls that end in "at" take it.
+// at returns the directory descriptor and the name that system calls such as openat take.
 func (e entry) at() (dir int, name string) {
 	if e.dir == nil {
 		return unix.AT_FDCWD, e.path
@@ -39,7 +39,7 @@ func (e entry) at() (dir int, name string) {
 	return int(e.dir.Fd()), filepath.Base(e.path)
 }
 
-// call makes a system call as package os does: it repeats one that a signal interrupted, and names the path in the error.
+// call makes a system call as package os does: it retries after EINTR, and names the path in the error.
 func (e entry) call(op string, do func(dir int, name string) error) error {
 	for {
 		if err := do(e.at()); err == nil {
@@ -50,7 +50,7 @@ func (e entry) call(op string, do func(dir int, name string) error) error {
 	}
 }
 
-// openFile follows no link.
+// openFile opens the entry, and fails if it is a symbolic link.
 func (e entry) openFile(flags int, mode uint32) (f *os.File, err error) {
 	err = e.call("open", func(dir int, name string) error {
 		fd, err := unix.Openat(dir, name, flags|unix.O_NOFOLLOW|unix.O_CLOEXEC, mode)
@@ -89,7 +89,7 @@ func (e entry) syncDir() error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// MkdirAll is os.MkdirAll, except that root creates nothing behind another user's link.
+// MkdirAll is os.MkdirAll, except that root does not create a directory where another user's symbolic link could redirect it.
 func MkdirAll(path string, mode os.FileMode) error {
 	if os.Geteuid() != 0 {
 		return os.MkdirAll(path, mode)
@@ -138,7 +138,7 @@ func ShareSocket(path string, gid int) error {
 	return nil
 }
 
-// checkName refuses names that would not lead to a file of that name. Only Windows has those.
+// checkName refuses names that would not lead to a file of that name. Such names exist only on Windows.
 func checkName(string) error { return nil }
 
 // rename moves a file over another in one step.
@@ -147,7 +147,8 @@ func rename(from, to entry) error {
 	return to.call("rename to", func(dir int, name string) error { return unix.Renameat(fromDir, fromName, dir, name) })
 }
 
-// renameNew is os.Rename that takes nobody's place. Where the file system cannot be told so (NFS), a link does it.
+// renameNew is like os.Rename, but never replaces an existing file. Where the file system lacks an exclusive rename (NFS), it makes a hard
+// link and removes the old name.
 func renameNew(from, to entry) error {
 	fromDir, fromName := from.at()
 	toDir, toName := to.at()
@@ -161,7 +162,7 @@ func renameNew(from, to entry) error {
 	return err
 }
 
-// locate finds a name in its folder. It follows the links that lead to the folder, but not the name.
+// locate returns the entry for path. It follows the symbolic links that lead to the folder, but not a link in the last element.
 func locate(path string) (entry, error) {
 	if os.Geteuid() != 0 {
 		return entry{path: path}, nil
@@ -170,8 +171,9 @@ func locate(path string) (entry, error) {
 	return file, err
 }
 
-// follow goes from link to link until there is none, also where the last one leads to nothing yet. It ends before a descriptor of this
-// process (/dev/stdout leads to one): what is open there may be a file to which others write as well, and is not to be replaced.
+// follow resolves all symbolic links in path, even if the final target does not exist yet. If the path leads to a
+// descriptor of this process, as /dev/stdout does, follow returns that descriptor instead. Other processes may also write
+// to the file that is open there, so it must not be replaced.
 func follow(path string) (file entry, fd int, err error) {
 	if os.Geteuid() == 0 {
 		return walkAsRoot(path, true)
@@ -190,20 +192,20 @@ func follow(path string) (file entry, fd int, err error) {
 		path = filepath.Join(dir, name)
 		to, err := os.Readlink(path)
 		switch {
-		case errors.Is(err, unix.EINVAL) || errors.Is(err, fs.ErrNotExist): // no link, or nothing
+		case errors.Is(err, unix.EINVAL) || errors.Is(err, fs.ErrNotExist): // the name is not a link, or does not exist
 			return entry{path: path}, 0, nil
 		case err != nil:
 			return entry{}, 0, err
 		case !filepath.IsAbs(to):
-			to = dir + "/" + to // not Join: it would take link/.. for nothing
+			to = dir + "/" + to // filepath.Join would remove "link/..", which changes the path if link is a symbolic link
 		}
 		path = to
 	}
 	return entry{}, 0, unix.ELOOP
 }
 
-// open opens what is not replaced. A descriptor is copied and not opened anew, because that would begin at the start of its file, and
-// cannot be done with a socket.
+// open opens a target that is written in place: a device, a pipe or a descriptor. A descriptor is duplicated rather than reopened, because
+// reopening would write at the start of its file, and does not work for a socket.
 func (t target) open() (*os.File, error) {
 	if t.dir != nil {
 		f, err := t.openFile(os.O_WRONLY|unix.O_NOCTTY, 0)
@@ -225,8 +227,9 @@ func (t target) open() (*os.File, error) {
 	return os.NewFile(uintptr(fd), fmt.Sprintf("descriptor %d", t.fd)), nil
 }
 
-// CheckPrivate refuses the file of a secret that others can read or write. The group may read what root owns: only root can have chosen
-// that group. So Kubernetes mounts secrets for a program that is not root (0440 or 0640), and PostgreSQL has the same rule.
+// CheckPrivate refuses a secret's file if other users can read or write it. The group may read a file that root owns,
+// because only root can have chosen that group. Kubernetes mounts secrets in this way for a program that is not root
+// (0440 or 0640), and PostgreSQL has the same rule.
 func CheckPrivate(path string, info fs.FileInfo) error {
 	mode, open := info.Mode().Perm(), fs.FileMode(0o077)
 	if stat, ok := system.InodeOf(info); ok && stat.UID == 0 {
@@ -242,7 +245,7 @@ func CheckPrivate(path string, info fs.FileInfo) error {
 // RestrictCommand returns the command by which a user keeps others out of a file.
 func RestrictCommand(path string) string { return suggest.Command("chmod 600 %s", path) }
 
-// copyPermissions gives a file the mode of another, or its access list on Windows.
+// copyPermissions gives the draft the mode of the model file. On Windows it copies the access list.
 func copyPermissions(draft *os.File, _ string, model fs.FileInfo) error {
 	return draft.Chmod(model.Mode().Perm())
 }

@@ -17,9 +17,10 @@ import (
 	"github.com/conclave-vault/conclave/internal/system"
 )
 
-// What is not described here is described in files_unix.go.
+// files_unix.go documents the names that have no comment here.
 
-// createMovable gives a secret its access list as it creates the file. Anyone who had opened it before a later change could still read it.
+// createMovable sets a secret's access list as it creates the file. If the list were set later, anyone who had already
+// opened the file could still read it.
 func createMovable(e entry, mode os.FileMode) (*os.File, error) {
 	var attributes *windows.SecurityAttributes
 	if mode&0o077 == 0 {
@@ -54,11 +55,11 @@ func createFile(path string, access uint32, attributes *windows.SecurityAttribut
 	return os.NewFile(uintptr(h), path), nil
 }
 
-// devices are names that Windows 10 takes for a device in every folder, whatever their extension.
+// devices matches the names that Windows 10 treats as a device in every folder, whatever their extension.
 var devices = regexp.MustCompile(`(?i)^(con|prn|aux|nul|com[1-9]|lpt[1-9]) *\.`)
 
-// checkName matters most for a colon, which would hide the content in a stream of another file, and for a custodian called Con, whose
-// identity would be written to the screen. A device's name by itself, such as NUL, is taken as meant.
+// checkName refuses names that Windows treats specially. A colon would hide the content in a stream of another file, and the identity file
+// of a custodian called Con would be written to the screen. A device's name without an extension, such as NUL, is accepted as intentional.
 func checkName(path string) error {
 	name := filepath.Base(path)
 	if at := strings.IndexAny(name, `<>:"|?*`); at >= 0 {

@@ -9,10 +9,10 @@ import (
 	"github.com/conclave-vault/conclave/internal/system"
 )
 
-// permissions say who may open a new file. They are set on the open draft, because by then its name may lead to another file.
+// permissions say who may open a new file. They are set through the open draft, because its name could by then lead to another file.
 type permissions struct {
 	mode      os.FileMode
-	model     fs.FileInfo // if not nil, the file gets the owner and the mode or access list of this one
+	model     fs.FileInfo // if not nil, the new file gets the model's owner, and its mode or access list
 	modelPath string
 }
 
@@ -82,8 +82,8 @@ func PlaceLike(path, model string, content []byte) error {
 	return nil
 }
 
-// Copy is PlaceLike with the content of the original. Content and owner come from one open file, so that nobody gets a copy of a file
-// that they cannot read.
+// Copy is PlaceLike with the content of the original. It reads the content and the owner from the same open file, so that a user cannot get
+// a copy of a file that they may not read.
 func Copy(path, original string) error {
 	source, _, err := follow(original)
 	if err != nil {

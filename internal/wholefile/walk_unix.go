@@ -20,7 +20,7 @@ type folder struct {
 	stat unix.Stat_t
 }
 
-// hostRoot is the user ID that the system's own files have. It is not 0 in a user namespace, such as a rootless container.
+// hostRoot returns the user ID that owns the system's files. That ID is not 0 in a user namespace, such as a rootless container.
 var hostRoot = sync.OnceValue(func() uint32 {
 	var proc unix.Stat_t
 	_ = unix.Stat("/proc", &proc) // without /proc, it is 0
@@ -29,22 +29,24 @@ var hostRoot = sync.OnceValue(func() uint32 {
 
 func isRoot(uid uint32) bool { return uid == 0 || uid == hostRoot() }
 
-// shared reports whether a user other than root can create names in the folder. An access list that allows it sets the group's bit.
+// shared reports whether a user other than root can create names in the folder. An access list that allows this also sets
+// the group's write bit.
 func (f folder) shared() bool { return !isRoot(f.stat.Uid) || f.stat.Mode&0o022 != 0 }
 
-// sticky reports whether the folder is like /tmp, where nobody else can replace what root has made.
+// sticky reports whether the folder is like /tmp, where other users cannot replace root's files.
 func (f folder) sticky() bool { return isRoot(f.stat.Uid) && f.stat.Mode&unix.S_ISVTX != 0 }
 
-// contains reports whether another folder is in this one and has the same writers. A folder of root's or of a third user's is outside,
-// wherever it is.
+// contains reports whether other is inside f and has the same writers. A folder that belongs to root or to a third user
+// counts as outside, wherever it is.
 func (f folder) contains(other folder) bool {
 	below, err := filepath.Rel(f.path, other.path)
 	sameOwner := other.stat.Uid == f.stat.Uid && (!isRoot(f.stat.Uid) || other.stat.Gid == f.stat.Gid)
 	return err == nil && filepath.IsLocal(below) && sameOwner && other.shared() && !other.sticky()
 }
 
-// walk resolves a path for root, one name at a time. It opens each folder through the one before, and lets the kernel follow no link,
-// so what it has checked is what it uses. os.Root would not do, because it refuses absolute links and does not say who can write.
+// walk resolves a path for root, one name at a time. It opens each folder through the previous folder, and never lets the
+// kernel follow a link, so that the folder it has checked is the folder it uses. os.Root is not suitable, because it
+// refuses absolute links and does not say who can write.
 type walk struct {
 	folder
 	here    entry  // holds the open folder
@@ -53,7 +55,7 @@ type walk struct {
 	fence   folder // the folder of that link, which the rest of the path must not leave
 }
 
-// walkAsRoot is follow, or locate if the last name is not to be followed.
+// walkAsRoot implements follow for root or, if followLast is false, locate.
 func walkAsRoot(path string, followLast bool) (file entry, fd int, err error) {
 	var w walk
 	defer func() {
@@ -99,7 +101,7 @@ func walkAsRoot(path string, followLast bool) (file entry, fd int, err error) {
 	return entry{}, 0, err
 }
 
-// begin goes to where a path starts, and returns its names.
+// begin opens the folder in which a path starts, and returns the path's elements.
 func (w *walk) begin(path string) ([]string, error) {
 	names := strings.Split(path, "/")
 	switch {
@@ -115,7 +117,7 @@ func (w *walk) enter(name string) error {
 	if name == "" || name == "." {
 		return nil
 	}
-	// Join would remove a name that is "..".
+	// The path to open is built by hand, because filepath.Join would remove a name that is "..".
 	return w.open(entry{path: strings.TrimSuffix(w.path, "/") + "/" + name, dir: w.here.dir}, filepath.Join(w.path, name))
 }
 
@@ -136,7 +138,7 @@ func (w *walk) open(e entry, path string) error {
 	return nil
 }
 
-// through returns the names for which a link stands, if root may follow it.
+// through returns the elements of a link's target. It fails if root must not follow the link.
 func (w *walk) through(link entry, owner uint32) ([]string, error) {
 	var to string
 	err := link.call("readlink", func(dir int, name string) error {
