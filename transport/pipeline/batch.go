@@ -13,14 +13,14 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// payEvery is how much work of a batch is done between two payments, and so between two looks at its credential.
+// payEvery is how much work a batch does between two payments to the rate limiter. Each payment also checks the credential again.
 const payEvery = 200 * time.Microsecond
 
 // batch is a Batch call under way.
 type batch struct {
 	*items
 	held guard.Batch
-	call *call // of the item that runs
+	call *call // the call of the item that is running
 	owed time.Duration
 
 	// The latest run of successful items with one method, for the metrics.
@@ -62,7 +62,7 @@ func RunBatch(ctx context.Context, r *vaultpb.BatchRequest, handle ItemHandler) 
 	return replyOf(replies), nil
 }
 
-// run answers one item. Its result may leave only if b.held releases it.
+// run answers one item. The result may be sent only if b.held.Release does not withhold it.
 func (b *batch) run(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
 	method, message := item.Call()
 	subject := subjectOf(message)
@@ -86,7 +86,7 @@ func (b *batch) run(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
 	return item.Answer(reply), nil
 }
 
-// charged pays for cheap items several at a time.
+// charged charges the caller for an item, and runs it. The cost of cheap items accumulates, and is paid for several items at a time.
 func (b *batch) charged(message proto.Message, cost time.Duration) (proto.Message, error) {
 	if cost >= dearCost {
 		done, err := b.pipeline.rates.chargeFor(b.call, b.client, KeyUse, cost)
@@ -105,7 +105,7 @@ func (b *batch) charged(message proto.Message, cost time.Duration) (proto.Messag
 	return b.handle(b.call, message)
 }
 
-// pay waits for the caller's turn, and settles who that is by now.
+// pay waits until the rate limiter admits the work that is owed, and then checks the caller's credential again.
 func (b *batch) pay() error {
 	if err := b.call.Err(); err != nil {
 		return err
@@ -119,14 +119,14 @@ func (b *batch) pay() error {
 	return err
 }
 
-// apart runs an item that shares nothing with the others.
+// apart runs an item as a request of its own, which shares no checks with the other items.
 func (b *batch) apart(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
 	reply, released, err := b.alone(b.call, item)
 	b.call.released = append(b.call.released, released...)
 	return reply, err
 }
 
-// observe counts the latest run of items as calls of their method, unless the next item continues it.
+// observe reports the latest run of items to the metrics as calls of their method, unless the next item continues that run.
 func (b *batch) observe(method, action string) {
 	if method == b.method && action == b.action {
 		return

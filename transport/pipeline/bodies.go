@@ -5,15 +5,15 @@ import (
 	"sync"
 )
 
-// The sizes in bytes of the bodies whose memory is reused. No client is charged for it meanwhile.
+// Buffers between these sizes in bytes are reused. No client is charged for a buffer while it is in the pool.
 const leastReusedBody, largestReusedBody = 8 << 10, 256 << 10
 
 var spareBodies sync.Pool // of *bytes.Buffer
 
-// body is a request's body in memory. A handler may take it without a copy, by Bytes.
+// body is a request's body in memory. A handler may call Bytes to use it without a copy.
 type body struct{ *bytes.Buffer }
 
-// newBody takes a spare buffer only if it is about as large as what the request is charged for.
+// newBody reuses a spare buffer only if its capacity is close to size, because the request is charged only for size.
 func newBody(size int) body {
 	if size >= leastReusedBody && size <= largestReusedBody {
 		if spare, _ := spareBodies.Get().(*bytes.Buffer); spare != nil && spare.Cap() >= size && spare.Cap() <= size+size/2 {

@@ -7,7 +7,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// HolderOf is Caller for a login, whose API token is part of the request's message. The token is checked as one in a header would be,
+// HolderOf is like Caller, but for a login, whose API token is part of the request's message. It checks the token like a token in a header,
 // against the address and the client key of the call's connection.
 func HolderOf(ctx context.Context, token string, plane *control.Plane) (policy.Principal, error) {
 	c, ok := ctx.Value(callKey{}).(*call)

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// clockKept is how long a reading of the agreed time is continued by Go's clocks. The reading costs a system call, and one request looks
-// at its credential's dates several times.
+// clockKept is how long a reading of the agreed time is extrapolated with Go's clocks. A reading costs a system call, and one request
+// checks its credential's dates several times.
 const clockKept = time.Millisecond
 
-// kept returns the same clock, which is read at most once in clockKept.
+// kept returns a clock that calls read at most once per clockKept, and extrapolates in between.
 func (read clock) kept() clock {
 	type reading struct {
 		at, agreed time.Time

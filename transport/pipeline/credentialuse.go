@@ -1,7 +1,7 @@
 package pipeline
 
-// noteCredential shows a call's credential to the calendar, whatever the answer was. A connection with a certificate pays for
-// two loads, except once a minute.
+// noteCredential reports the use of a call's credential to the calendar, whatever the call's answer was. For a connection with a
+// certificate, this costs two atomic loads, except once a minute.
 func (d *door) noteCredential(v *visitor) {
 	if d.calls == nil || v == nil || v.err != nil {
 		return

@@ -7,19 +7,19 @@ import (
 const (
 	// tlsRecord is the most that TLS writes at a time.
 	tlsRecord = 16 << 10
-	// maxGathered is how much of an answer goes to the system in one call.
+	// maxGathered is how many bytes of an answer are collected for one system call.
 	maxGathered = 128 << 10
 )
 
 var gatherBuffers = sync.Pool{New: func() any { return new([maxGathered + 2*tlsRecord]byte) }} // sync.Pool has no type
 
-// gathered is the records of a large answer that have not been written yet. One system call for each would cost more than its encryption.
+// gathered buffers the TLS records of a large answer. A system call for each record would cost more than the record's encryption.
 type gathered struct {
 	mu      sync.Mutex
-	records []byte // nil: they are written as they come
+	records []byte // nil while records are written without buffering
 }
 
-// gather runs write, and writes what that sends over the connection in few pieces.
+// gather runs write, and combines the data that it sends over the connection into few system calls.
 func (c *apiConn) gather(write func() error) error {
 	buffer := gatherBuffers.Get().(*[maxGathered + 2*tlsRecord]byte)
 	defer gatherBuffers.Put(buffer)

@@ -20,16 +20,17 @@ import (
 // reloadWait is how long a handshake waits for the files. A reload that takes longer completes in the background.
 const reloadWait = 2 * time.Second
 
-// HostCertificate is an operator's certificate for one host name, for clients that trust only public CAs. It follows its two files.
+// HostCertificate is an operator's certificate for one host name, for clients that trust only public CAs. It is reloaded
+// when either of its two files changes.
 type HostCertificate struct {
 	host, certFile, keyFile string
 	log                     *slog.Logger
 
 	current atomic.Pointer[tls.Certificate]
 
-	mu   sync.Mutex     // with package stall, it allows one reload at a time
+	mu   sync.Mutex     // together with package stall, mu allows only one reload at a time
 	hung bool           // the last reload did not return in time
-	read [2]os.FileInfo // the files as they were at the last attempt to load them; nil for one that was missing
+	read [2]os.FileInfo // the files as they were at the last attempt to load them; nil for a missing file
 }
 
 // LoadHostCertificate reads a certificate chain and its private key, and checks that they are for the host.
@@ -71,8 +72,8 @@ func (h *HostCertificate) load() error {
 	return nil
 }
 
-// get returns the certificate, after loading it again if a file has changed. That check costs far less than the handshake. While the
-// files are unusable, as between the renewal of one and of the other, the previous certificate stays.
+// get returns the certificate, after loading it again if a file has changed. That check costs far less than the handshake. While the files
+// are unusable, for example when only one of them has been renewed so far, the previous certificate stays in use.
 func (h *HostCertificate) get() *tls.Certificate {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -101,10 +102,10 @@ func (h *HostCertificate) reload() {
 // Leaf is the certificate that clients are shown now.
 func (h *HostCertificate) Leaf() *x509.Certificate { return h.get().Leaf }
 
-// HostCertificates are those of a node.
+// HostCertificates holds all host certificates of a node.
 type HostCertificates []*HostCertificate
 
-// NotAfter is when the first of them expires; zero if there is none.
+// NotAfter returns the earliest expiry of the certificates, or the zero time if there are none.
 func (all HostCertificates) NotAfter() (first time.Time) {
 	for _, h := range all {
 		if end := h.get().Leaf.NotAfter; first.IsZero() || end.Before(first) {
@@ -114,8 +115,8 @@ func (all HostCertificates) NotAfter() (first time.Time) {
 	return first
 }
 
-// serve makes a server's configuration show each certificate to the clients that ask for its host (SNI). A client that offers only
-// HTTP/2 is one of gRPC and verifies by the cluster's CA, so it keeps getting the node's certificate under every name.
+// serve makes a server's configuration present each certificate to the clients that ask for its host (SNI). A client that offers only
+// HTTP/2 is a gRPC client and trusts the cluster's CA, so it still gets the node's certificate under every name.
 func (all HostCertificates) serve(config *tls.Config) {
 	if len(all) == 0 {
 		return

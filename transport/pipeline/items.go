@@ -19,15 +19,15 @@ type ItemHandler func(context.Context, proto.Message) (proto.Message, error)
 // items runs the items of a batch or a stream.
 type items struct {
 	pipeline *Pipeline
-	outer    *call // that carries them
+	outer    *call // the call that carries the items
 	handle   ItemHandler
-	who      policy.Principal // as the call began
-	client   client           // whose share of the node they take
+	who      policy.Principal // the caller when the call began
+	client   client           // the client that is charged for the items
 }
 
 type pipelineKey struct{}
 
-// itemsOf takes the context of a method whose cost is Items.
+// itemsOf prepares to run the items of a call. ctx must be the context of a method whose cost is Items.
 func itemsOf(ctx context.Context, handle ItemHandler) (*items, error) {
 	s, _ := ctx.Value(pipelineKey{}).(*Pipeline)
 	outer, _ := ctx.Value(callKey{}).(*call)
@@ -35,7 +35,8 @@ func itemsOf(ctx context.Context, handle ItemHandler) (*items, error) {
 		return nil, kind.New(kind.Internal, "items must come by a method whose cost is Items", nil)
 	}
 	who, err := outer.visitor.principal()
-	if err == nil && s.door.known(who) != nil { // it may have been issued a moment ago, through another node
+	// The credential may have been issued a moment ago through another node, so the state is brought up to date before a refusal.
+	if err == nil && s.door.known(who) != nil {
 		if _, err = s.door.current(ctx); err == nil {
 			err = s.door.known(who)
 		}
@@ -52,7 +53,7 @@ func checkItems(r *vaultpb.BatchRequest) error {
 
 var errNoOperation = kind.New(kind.InvalidArgument, "the item has no operation that this node knows", nil)
 
-// alone runs an item as a request of its own. The code that writes the reply must ask again about what was released.
+// alone runs an item as a request of its own. The code that writes the reply must check the released results with the guard again.
 func (in *items) alone(ctx context.Context, item *vaultpb.Item) (_ *vaultpb.ItemReply, released []guard.Released, _ error) {
 	method, message := item.Call()
 	if message == nil {
@@ -95,7 +96,7 @@ func replyOf(items []*vaultpb.ItemReply) *vaultpb.BatchReply {
 	return reply
 }
 
-// cost estimates an item, without what a call of its own would take.
+// cost estimates the processor time of an item, without the overhead of a separate call.
 func (in *items) cost(item *vaultpb.Item, message proto.Message, base time.Duration) time.Duration {
 	base += time.Duration(dataSize(message)) * byteCost
 	if onCurve(item) {
@@ -115,7 +116,7 @@ func onCurve(item *vaultpb.Item) bool {
 	return false
 }
 
-// dataSize is the size of what an item's request gives to the key.
+// dataSize returns the number of bytes that an item's request passes to the key.
 func dataSize(message proto.Message) int {
 	switch m := message.(type) {
 	case *vaultpb.EncryptRequest:

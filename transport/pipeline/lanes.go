@@ -11,21 +11,21 @@ import (
 )
 
 const (
-	// laneSlack is how far a lane may catch up after a timer that rang late.
+	// laneSlack is how much time a lane may make up after a timer has fired late.
 	laneSlack = 10 * time.Millisecond
 	// laneYield is how long a busy lane stays narrow after another identity's call.
 	laneYield = 5 * time.Second
 )
 
-// lane is the expensive calls of one identity. It runs as many at a time as the capacity has cores, rounded up, and rests between them
-// for as long as that rounding adds. While other identities call too, it rounds down instead: on a small machine, rounding up occupies
-// every processor, and Go does not read another caller's request from the network until one is free.
+// lane limits the expensive calls of one identity. It runs as many calls at a time as the capacity has cores, rounded up, and pauses
+// between calls to make up for the rounding. While other identities call too, it rounds down instead. On a small machine, rounding up
+// occupies every processor, and Go does not read another caller's request from the network until a processor is free.
 type lane struct {
 	running *semaphore.Weighted
 	narrow  *semaphore.Weighted
 	opened  time.Time
-	calls   int       // that run, wait or rest
-	free    time.Time // when the capacity would have done the work so far
+	calls   int       // calls that are running, waiting or pausing
+	free    time.Time // when the work so far would be finished at the exact capacity
 }
 
 // lastCallers holds the latest calls of two different identities, newest first.
@@ -58,8 +58,8 @@ func (r *rates) contended(l *lane, owner fsm.Actor) bool {
 	return other.at.After(l.opened) && time.Since(other.at) < laneYield
 }
 
-// begin waits until few expensive calls of an identity run. Go's scheduler has no priorities, so each one that runs is ahead of a
-// heartbeat.
+// begin waits until the identity's lane has room for another expensive call. Go's scheduler has no priorities, so each
+// running call can delay a heartbeat.
 func (r *rates) begin(ctx context.Context, who fsm.Actor) (done func(), err error) {
 	r.mu.Lock()
 	l := r.lanes[who]
@@ -102,9 +102,9 @@ func (r *rates) begin(ctx context.Context, who fsm.Actor) (done func(), err erro
 	}, nil
 }
 
-// rest is how long a lane's slot stays taken after a call that began then.
+// rest returns how long a lane's slot stays taken after the end of a call that started at began.
 func (r *rates) rest(l *lane, began time.Time) time.Duration {
-	if r.cores < 1 || r.cores == math.Ceil(r.cores) { // below one core the rates do it
+	if r.cores < 1 || r.cores == math.Ceil(r.cores) { // below one core, the rate limits enforce the capacity
 		return 0
 	}
 	now := time.Now()

@@ -15,8 +15,8 @@ import (
 
 var errUnread = errors.New("the client is not reading its replies, and the node needs the memory")
 
-// memory bounds what clients make the node hold: large requests while they are answered, replies that wait for their readers, and
-// the buffers of streams. A reply's call has ended and holds no slot, so nothing else counts it.
+// memory bounds the memory that clients make the node hold: large requests while they are answered, replies that wait to be read, and the
+// buffers of streams. The call of a waiting reply has ended and holds no slot, so no other limit counts that reply.
 type memory struct {
 	node  string
 	limit int // bytes
@@ -37,15 +37,16 @@ func newMemory(node string, limit int, known func(policy.Principal) error) *memo
 type holding struct {
 	who  fsm.Actor
 	size int
-	end  func(error) // ends its connection
+	end  func(error) // closes the connection that holds the bytes
 }
 
-// holder is whom a visitor's bytes count against. Anybody can claim a name, so all who are not known count as one.
+// holder returns the identity that a visitor's bytes count against. Any client can claim a name, so all unknown clients share one identity.
 func (m *memory) holder(v *visitor) fsm.Actor { return clientOf(m.known, v.who).name }
 
-// add counts bytes until free is called. Beyond the limit the identity that has most loses the connection with its oldest holding.
+// add counts size bytes until free is called. While the total exceeds the limit, add picks the identity that holds the most bytes, and
+// closes the connection of its oldest holding.
 func (m *memory) add(v *visitor, size int) (free func()) {
-	if v.exit == nil { // no connection waits
+	if v.exit == nil { // the visitor has no connection on which a reply could wait
 		return func() {}
 	}
 	var over []*holding
@@ -71,7 +72,7 @@ func (m *memory) add(v *visitor, size int) (free func()) {
 	}
 }
 
-// hold is add for a request, which can still be refused. That happens before the limit, so that replies have room.
+// hold is like add, but for a request, which can still be refused. Refusals begin below the limit, so that replies have room.
 func (m *memory) hold(v *visitor, size int) (free func(), err error) {
 	who := m.holder(v)
 	m.mu.Lock()
@@ -84,7 +85,8 @@ func (m *memory) hold(v *visitor, size int) (free func(), err error) {
 	return m.add(v, size), nil
 }
 
-// holdStream reserves the most that a stream can hold. Streams get half of the memory, and those of one identity a quarter.
+// holdStream reserves the most memory that a stream can hold. All streams together get half of the limit, and one
+// identity's streams get a quarter.
 func (m *memory) holdStream(v *visitor) (free func(), err error) {
 	who := m.holder(v)
 	m.mu.Lock()
@@ -112,10 +114,10 @@ func (m *memory) refusal(format string) error {
 	return kind.New(kind.Limit, fmt.Sprintf(format, m.node), map[string]string{kind.MetaNode: m.node, kind.MetaRetryAfter: "1"})
 }
 
-// most is what the identity with most holds; mu is held, and something is.
+// most returns the largest number of bytes that one identity holds. The caller holds mu, and m.of must not be empty.
 func (m *memory) most() int { return slices.Max(slices.Collect(maps.Values(m.of))) }
 
-// remove may be called twice for one holding; mu is held.
+// remove stops counting a holding. It may be called twice for the same holding. The caller holds mu.
 func (m *memory) remove(place *list.Element) *holding {
 	h := m.held.Remove(place).(*holding)
 	if m.of[h.who] -= h.size; m.of[h.who] == 0 {

@@ -12,8 +12,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// observeMisuse shows an answered call to the monitor. err is the handler's own. Every protocol and every item of a batch comes here,
-// so an allowed use pays for two loads, and for one lookup while a key is marked as a decoy.
+// observeMisuse reports an answered call to the misuse monitor. err is the handler's original error. Every protocol and every item of a
+// batch passes through here, so an allowed use costs only two loads, plus one lookup while any key is marked as a decoy.
 func (d *door) observeMisuse(c *call, r *request, err error) {
 	d.noteCredential(cmp.Or(c.holder, r.visitor))
 	if d.misuse == nil {
@@ -28,7 +28,7 @@ func (d *door) observeMisuse(c *call, r *request, err error) {
 		Caller: v.who, Rejected: v.err, Action: cmp.Or(d.methods[r.method].Action, c.asked.Action()), Method: path.Base(r.method),
 		Address: v.address, Err: err,
 	}
-	if who, err := v.principal(); err == nil { // grants may depend on its address and time
+	if who, err := v.principal(); err == nil { // grants may depend on the caller's address and on the time
 		seen.Caller = who
 	}
 	if v.revoked || v.secret != nil && v.name != "" {
@@ -54,7 +54,7 @@ func (d *door) observeMisuse(c *call, r *request, err error) {
 	d.misuse.Observe(seen)
 }
 
-// key is the name of the key that a request is about, if namesKey. Some requests give its id.
+// key returns the name of the key that a request is about, for a method that namesKey accepts. Some requests give the key's id instead.
 func (r *request) key(s *fsm.State) fsm.KeyName {
 	var id string
 	switch m := r.message.(type) {
@@ -81,7 +81,7 @@ func (r *request) key(s *fsm.State) fsm.KeyName {
 	return fsm.KeyName(r.subject)
 }
 
-// orDecoy prefers the key that is to be certified to its issuer, if it is a decoy.
+// orDecoy returns the key that is to be certified if that key is a decoy. Otherwise it returns the request's subject, the issuer.
 func (r *request) orDecoy(s *fsm.State, certified string) fsm.KeyName {
 	if name := fsm.KeyName(certified); s.Misuses().Decoy(name) {
 		return name

@@ -12,9 +12,9 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// Direct returns a route for a protocol that must read a request before it can say who calls. The handler gets every request that
-// match accepts, with its path as it was sent. It bounds what it reads, calls RunAs, and answers through Release. Cookies and client
-// certificates count for nothing there, so a page of another origin gains nothing by making a browser call it.
+// Direct returns a route for a protocol that must read a request before it can identify the caller. The handler gets every request that
+// match accepts, with its path as it was sent. The handler must bound what it reads, call RunAs, and answer through Release. Cookies and
+// client certificates are ignored on this route, so a page of another origin gains nothing by making a browser call it.
 func Direct(match func(*http.Request) bool, handler http.Handler) Route {
 	return Route{match: match, Handler: handler, Public: true, Probe: func(*http.Request) bool { return true }}
 }
@@ -28,9 +28,9 @@ func (route Route) matches(r *http.Request) bool {
 
 // Origin is what a protocol says about the sender of one request.
 type Origin struct {
-	// Protocol is what the usage log and traces call it.
+	// Protocol is the protocol's name in the usage log and in traces.
 	Protocol string
-	// Signature proves who calls. If it is nil the caller is anonymous, whatever certificate the connection has.
+	// Signature authenticates the caller. If it is nil, the caller is anonymous, whatever certificate the connection has.
 	Signature *Signature
 	// RequestID and Note go into the usage log, once the signature is verified. The protocol bounds them, and makes them printable.
 	RequestID, Note string
@@ -38,7 +38,7 @@ type Origin struct {
 
 var errAnonymous = fmt.Errorf("%w: the protocol has no login", policy.ErrUnauthenticated)
 
-// RunAs is Run for a request whose Origin says who calls. If the signature is not accepted, the refusal is recorded and do does not run.
+// RunAs is like Run, but takes the caller from an Origin. If the signature is not accepted, the refusal is recorded and do does not run.
 func (s *Pipeline) RunAs(ctx context.Context, o *Origin, do func(context.Context) error) error {
 	c := visitorOf(ctx)
 	v := &visitor{
@@ -46,7 +46,8 @@ func (s *Pipeline) RunAs(ctx context.Context, o *Origin, do func(context.Context
 		conn: c.conn, exit: c.exit, err: errAnonymous,
 	}
 	ctx = peer.NewContext(ctx, &peer.Peer{Addr: v.remote, AuthInfo: v})
-	proved := o.Signature == nil || s.verifyHere(v, o.Signature) // before the slot is taken, so that it counts against the holder
+	// The signature is checked before Run takes a slot, so that the slot counts against the credential's holder.
+	proved := o.Signature == nil || s.verifyHere(v, o.Signature)
 	return s.Run(ctx, Request{Name: o.Protocol}, func(ctx context.Context) error {
 		if !proved {
 			if err := s.verifySettled(ctx, v, o.Signature); err != nil {
@@ -58,5 +59,6 @@ func (s *Pipeline) RunAs(ctx context.Context, o *Origin, do func(context.Context
 	})
 }
 
-// AddressOf returns the address that the request of ctx came from, also of an anonymous caller. It is the zero address if there is none.
+// AddressOf returns the address that the request of ctx came from, even for an anonymous caller. It returns the zero
+// address if the request has no address.
 func AddressOf(ctx context.Context) netip.Addr { return visitorOf(ctx).from }

@@ -15,9 +15,9 @@ import (
 // MaxClockSkew is how far the time of a signature may be from the cluster's. It is Amazon's tolerance, and bounds replays.
 const MaxClockSkew = 5 * time.Minute
 
-// Signature is that of a request by AWS Signature Version 4, as the protocol has parsed it.
+// Signature is a request's AWS Signature Version 4, as the protocol has parsed it.
 type Signature struct {
-	// Malformed says why the request has no signature that could be checked. If it is set, the other fields are not.
+	// Malformed says why the request has no signature that could be checked. If it is set, the other fields are empty.
 	Malformed error
 
 	AccessKeyID  string
@@ -42,7 +42,7 @@ func (sig *Signature) credential(s *fsm.State) *fsm.Certificate {
 	return nil
 }
 
-// verifyHere accepts a signature if that takes only this node's memory. Otherwise verifySettled decides.
+// verifyHere accepts a signature if this node can verify it from memory alone. If it returns false, verifySettled decides.
 func (s *Pipeline) verifyHere(v *visitor, sig *Signature) bool {
 	state := s.cfg.Vault.Control.State()
 	c := sig.credential(state)
@@ -53,8 +53,8 @@ func (s *Pipeline) verifyHere(v *visitor, sig *Signature) bool {
 	return secret != nil && s.verify(v, sig, state, c, secret) == nil
 }
 
-// verifySettled has the HSM decrypt the secret if need be. It asks the leader before it refuses a credential that may have been made or
-// renewed a moment ago, through another node.
+// verifySettled verifies a signature, and has the HSM decrypt the secret if necessary. It asks the leader before it refuses a credential
+// that may have been created or renewed a moment ago through another node.
 func (s *Pipeline) verifySettled(ctx context.Context, v *visitor, sig *Signature) (err error) {
 	if sig.Malformed != nil {
 		return fmt.Errorf("%w: %w", policy.ErrUnauthenticated, sig.Malformed)
@@ -74,7 +74,7 @@ func (s *Pipeline) verifySettled(ctx context.Context, v *visitor, sig *Signature
 		return errNoCredential
 	}
 	v.serial = c.Serial
-	if c.RevokedAt != 0 { // its secret is not opened again
+	if c.RevokedAt != 0 { // the secret of a revoked credential is not decrypted again
 		v.revoked = true
 		return fmt.Errorf("%w: it was revoked at index %d", policy.ErrUnauthenticated, c.RevokedAt)
 	}

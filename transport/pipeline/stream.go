@@ -19,38 +19,38 @@ var (
 	errRecalled = kind.New(kind.Unavailable, errWithdrawn.Error(), nil)
 )
 
-// itemStream is a Stream call under way. It reads the next message only when every item of the last one has begun, and it begins no
-// item while a full message waits for the client. So a client that does not read is not read either.
+// itemStream is a Stream call in progress. It reads the next message only when every item of the previous message has begun, and it begins
+// no item while a full message of replies waits for the client. The node thus stops reading from a client that does not read its replies.
 //
-// One worker runs cheap items one after another, because two would mostly wait for each other's memory. Before it begins a slow one it
-// recruits another worker, which runs if a core is free or the first one waits. A timer does the same for an item that is slow
-// unexpectedly. So a slow item hardly delays the others, and cheap ones cost no goroutine each.
+// One worker runs cheap items one after another, because two workers would mostly contend for the same memory. Before a worker begins a
+// slow item it recruits another worker, which runs if a core is free or the first worker blocks. A timer does the same for an item that is
+// unexpectedly slow. A slow item therefore hardly delays other items, and cheap items do not need a goroutine each.
 type itemStream struct {
 	*items
 	stream  grpc.ServerStream
 	ctx     context.Context
-	end     context.CancelCauseFunc // io.EOF: in good order
+	end     context.CancelCauseFunc // the cause io.EOF means a normal end
 	workers sync.WaitGroup
 
 	mu         sync.Mutex
 	work, room sync.Cond
-	queue      []*vaultpb.Item // that have not begun
+	queue      []*vaultpb.Item // items that have not begun
 	out        answers
-	running    int // items
-	idle       int // workers
+	running    int // number of items that are running
+	idle       int // number of workers that wait for work
 	recruited  bool
 	sending    bool
 	closed     error // why no more items come
 
-	slow          bool        // the last item was
-	steps, looked uint64      // items begun and messages sent; and how many when the timer last looked
-	timer         *time.Timer // nil: it is not set
+	slow          bool        // the last item was slow
+	steps, looked uint64      // counts items begun and messages sent; and that count when the timer last fired
+	timer         *time.Timer // nil while the timer is not set
 }
 
 // answers are the replies for one message to the client.
 type answers struct {
 	replies  []*vaultpb.ItemReply
-	released [][]guard.Released // of each
+	released [][]guard.Released // the guard's results for each reply
 	bytes    int
 	since    time.Time
 }
@@ -75,7 +75,7 @@ func RunStream(stream grpc.ServerStream, handle ItemHandler) error {
 	for range streamsOwnWorkers {
 		s.workers.Go(func() { s.serve(false) })
 	}
-	go s.receive() // nobody can wait for it: only the return of this call interrupts RecvMsg
+	go s.receive() // not waited for, because only the return of RunStream interrupts RecvMsg
 	s.end(s.watch())
 	s.mu.Lock()
 	s.work.Broadcast()
@@ -89,7 +89,7 @@ func RunStream(stream grpc.ServerStream, handle ItemHandler) error {
 	return nil
 }
 
-// hangUp closes the connection if the client still keeps a worker in SendMsg, which nothing else interrupts.
+// hangUp closes the connection if a worker is still blocked in SendMsg because the client does not read. Only closing interrupts SendMsg.
 func (s *itemStream) hangUp() {
 	s.mu.Lock()
 	sending := s.sending
@@ -129,7 +129,7 @@ func (s *itemStream) receive() {
 	}
 }
 
-// enqueue returns when all the items have begun; false if the stream takes no more.
+// enqueue queues the items, and waits until all of them have begun. It returns false if the stream accepts no more items.
 func (s *itemStream) enqueue(items []*vaultpb.Item) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,7 +144,7 @@ func (s *itemStream) enqueue(items []*vaultpb.Item) bool {
 	return s.ctx.Err() == nil
 }
 
-// close ends the stream once the items that it has are answered.
+// close ends the stream once the items that it has already accepted are answered.
 func (s *itemStream) close(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,7 +160,7 @@ func (s *itemStream) endIfDone() {
 	}
 }
 
-// serve is a worker. One that was started for a burst leaves when it has nothing to do.
+// serve runs a worker. A worker that was started for a burst exits when it has nothing to do.
 func (s *itemStream) serve(burst bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -186,8 +186,8 @@ func (s *itemStream) serve(burst bool) {
 func (s *itemStream) sendable() bool { return len(s.out.replies) > 0 && !s.sending }
 func (s *itemStream) runnable() bool { return len(s.queue) > 0 && !s.out.full() }
 
-// recruit makes sure that some worker will look at the work that is left; mu is held. Workers beyond the stream's own take the slot of
-// a call each.
+// recruit wakes or starts a worker for the remaining work. Each worker beyond the stream's own workers takes the slot of
+// one call. The caller holds mu.
 func (s *itemStream) recruit() {
 	if s.recruited || s.ctx.Err() != nil || !s.runnable() && !s.sendable() {
 		return
@@ -207,7 +207,8 @@ func (s *itemStream) recruit() {
 	}
 }
 
-// step is called before a worker lets go of mu for something that may take long.
+// step records progress, and arranges for another worker to take over the remaining work if this step is slow. A worker calls it before it
+// unlocks mu for an operation that may take long.
 func (s *itemStream) step(slow bool) {
 	if s.steps++; slow {
 		s.recruit()
@@ -217,7 +218,7 @@ func (s *itemStream) step(slow bool) {
 	}
 }
 
-// look recruits a worker if work is left and none has been begun since the last look.
+// look runs on the timer. It recruits a worker if work is left and no step has begun since the timer last fired.
 func (s *itemStream) look() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -233,7 +234,7 @@ func (s *itemStream) look() {
 	s.timer.Reset(maxAnswerWait)
 }
 
-// runNext runs the first item of the queue; mu is held, but not meanwhile.
+// runNext runs the first item of the queue. The caller holds mu, which runNext unlocks while the item runs.
 func (s *itemStream) runNext() {
 	item := s.queue[0]
 	if s.queue[0], s.queue = nil, s.queue[1:]; len(s.queue) == 0 {
@@ -259,7 +260,7 @@ func replySize(r *vaultpb.ItemReply) int {
 		len(r.GetSign().GetSignature())
 }
 
-// send writes the replies that wait; mu is held, but not meanwhile.
+// send writes the waiting replies. The caller holds mu, which send unlocks while it writes.
 func (s *itemStream) send() {
 	out := s.out.take()
 	s.sending = true
@@ -270,7 +271,7 @@ func (s *itemStream) send() {
 	for i, released := range out.released {
 		if allowed(released) {
 			message.released = append(message.released, released...)
-		} else { // the check at the socket could only close the connection
+		} else { // only this item fails; the later check at the socket would have to close the whole connection
 			out.replies[i] = vaultpb.FailedItem(out.replies[i].GetId(), errRecalled)
 		}
 	}
@@ -281,7 +282,7 @@ func (s *itemStream) send() {
 	s.sending = false
 }
 
-// take removes the replies for one message. Items that ran at the same time can make more than that.
+// take removes and returns the replies for one message. Items that ran concurrently may have produced more replies than fit.
 func (a *answers) take() answers {
 	n, bytes := 0, 0
 	for ; n < len(a.replies) && bytes < maxAnswerBytes; n++ {
@@ -294,7 +295,7 @@ func (a *answers) take() answers {
 	return taken
 }
 
-// allowed asks the guard again about results that have waited.
+// allowed reports whether the guard still allows results that have waited, because a key may have been stopped meanwhile.
 func allowed(released []guard.Released) bool {
 	for i := range released {
 		if released[i].Again() != nil {

@@ -12,19 +12,19 @@ import (
 // rememberedTokens bounds the memory of tokenHashes to about 1 MiB, however many tokens a proxy sends over its connections.
 const rememberedTokens = 1 << 14
 
-// tokenHashes remembers the hash that warrant.ParseToken derives from a token's secret, because that takes an Ed25519 key generation.
-// It holds no decision: whether a token is valid is read from the state at every request. A token that takes another token's slot
-// only costs that token a new derivation.
+// tokenHashes caches the hash that warrant.ParseToken derives from a token's secret, because the derivation generates an Ed25519 key. It
+// caches no decision: every request reads from the state whether its token is valid. A token that is evicted from its slot by another token
+// only needs a new derivation.
 type tokenHashes [rememberedTokens]atomic.Pointer[tokenHash]
 
-// tokenHash is found by the SHA-256 of the token's whole text. An id is no secret, so it must never lead to the hash of one.
-// Neither field gives the secret away.
+// tokenHash is a cache entry, keyed by the SHA-256 of the token's whole text. A token's id is not secret, so the id alone must never find
+// the derived hash. Neither field reveals the secret.
 type tokenHash struct{ ofText, derived [32]byte }
 
 // derivedHashes serves all pipelines of a process, because the hash depends only on the text.
 var derivedHashes tokenHashes
 
-// parse has the results of warrant.ParseToken.
+// parse returns the same results as warrant.ParseToken, from the cache if possible.
 func (t *tokenHashes) parse(text string) (id string, hash *[32]byte, err error) {
 	if !warrant.LooksLikeToken(text) {
 		return "", nil, warrant.ErrToken
