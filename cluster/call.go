@@ -109,7 +109,7 @@ func (n *Node) whileLeads(ctx context.Context, leader NodeID, do func(context.Co
 		for {
 			changed := n.leadership.Wait()
 			if now, known := n.Leader(); known && now != leader {
-				if n.links.lost(leader) || pause(ctx, n.timers().Heartbeat) {
+				if n.links.isUnreachable(leader) || pause(ctx, n.timers().Heartbeat) {
 					cancel(errReplaced)
 				}
 				return

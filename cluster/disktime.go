@@ -15,18 +15,18 @@ const (
 	longestFsync = 5 * time.Second
 )
 
-// fsync returns the latency of this node's disk, for use in timeouts. Unlike Fitness, it rises after a single slow probe, because a timeout
-// that is too long costs little.
-func (p *parts) fsync() time.Duration {
+// fsyncLatency returns the latency of this node's disk, for use in timeouts. Unlike Fitness, it rises after a single slow probe, because a
+// timeout that is too long costs little.
+func (p *parts) fsyncLatency() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return min(max(p.latency, p.syncs[diskLooks-1]), longestFsync)
 }
 
-// fsyncOf returns the fsync latency that a member last reported. It returns 0 for a member that reports none, as in release 0.4.
-func (n *Node) fsyncOf(id NodeID) time.Duration {
+// fsyncLatencyOf returns the fsync latency that a member last reported. It returns 0 for a member that reports none, as in release 0.4.
+func (n *Node) fsyncLatencyOf(id NodeID) time.Duration {
 	if id == n.cfg.ID {
-		return n.parts.fsync()
+		return n.parts.fsyncLatency()
 	}
 	n.links.mu.Lock()
 	defer n.links.mu.Unlock()
@@ -39,11 +39,11 @@ func (n *Node) fsyncOf(id NodeID) time.Duration {
 // quorumFsync returns the fsync latency of the slowest disk that a majority needs, among the voters that answer probes. lost is
 // the number of fastest voters to treat as gone. A slow minority therefore does not lengthen the timeouts of the other nodes.
 func (n *Node) quorumFsync(lost int) time.Duration {
-	voters, reports := n.Voters(), n.reports()
+	voters, reports := n.Voters(), n.freshReports()
 	var all []time.Duration
 	for _, id := range voters {
 		if _, answers := reports[id]; answers || id == n.cfg.ID {
-			all = append(all, n.fsyncOf(id))
+			all = append(all, n.fsyncLatencyOf(id))
 		}
 	}
 	if len(all) == 0 {
@@ -57,11 +57,11 @@ func (n *Node) quorumFsync(lost int) time.Duration {
 // a write.
 func (n *Node) CommitTime() time.Duration {
 	leader, _ := n.Leader()
-	return commitFsyncs * max(n.fsyncOf(leader), n.quorumFsync(0))
+	return commitFsyncs * max(n.fsyncLatencyOf(leader), n.quorumFsync(0))
 }
 
 // raftDiskTime is how long a member's disk may delay its answer to one of raft's messages.
 func (n *Node) raftDiskTime(id NodeID) time.Duration {
 	base := n.timers().Election
-	return lengthen(base, n.election().failed, n.fsyncOf(id)) - base
+	return lengthenElectionTimeout(base, n.refreshElection().failed, n.fsyncLatencyOf(id)) - base
 }

@@ -144,7 +144,7 @@ func TestBulkWritesLeaveEverySiteServing(t *testing.T) {
 				for _, to := range c.limited {
 					w.net.Limit("n1", to, thin)
 				}
-				defer w.serving("n1", "n2", "n3")()
+				defer w.wantServingUntilStopped("n1", "n2", "n3")()
 				ws, began := w.writers(w.nodes["n1"], c.callers, c.size), time.Now()
 				defer ws.stop()
 				light := w.writers(w.nodes["n1"], 1, 500)

@@ -46,7 +46,7 @@ func TestTheElectionTimerRestartsRarely(t *testing.T) {
 		{3, 1, true},
 		{4, 1, false},
 	} {
-		if got := timer.restarts(step.seconds*time.Second, time.Second, step.term); got != step.want {
+		if got := timer.needsRestart(step.seconds*time.Second, time.Second, step.term); got != step.want {
 			t.Errorf("step %d, %d s in term %d: restart %t, want %t", i, step.seconds, step.term, got, step.want)
 		}
 	}

@@ -16,7 +16,7 @@ func TestTheTableFollowsTheVoters(t *testing.T) {
 		w.net.Isolate("n1", "n2", "n3")
 		time.Sleep(waitTime)
 		// Raft has stepped down by now. A paused leader would still have the table, and renew with itself.
-		grantsNothing(t, table, first.reg.applied(), "n1")
+		wantNoGrants(t, table, first.reg.applied(), "n1")
 	})
 }
 
@@ -33,12 +33,12 @@ func TestEvidenceNeedsTheRestrictionsOfEarlierTerms(t *testing.T) {
 		table := next.Leases.Table()
 		w.net.Isolate("n2", "n1", "n3")
 		time.Sleep(waitTime) // of the bubble's clock: all evidence is too old
-		grantsNothing(t, table, index-1, "n1", "n3")
+		wantNoGrants(t, table, index-1, "n1", "n3")
 	})
 }
 
-// grantsNothing renews for a new process of each node, and again with the echo that makes it evidence.
-func grantsNothing(t *testing.T, table *lease.Table, applied uint64, nodes ...string) {
+// wantNoGrants renews for a new process of each node, and again with the echo that makes it evidence.
+func wantNoGrants(t *testing.T, table *lease.Table, applied uint64, nodes ...string) {
 	t.Helper()
 	for _, node := range nodes {
 		renewal := lease.Renew{Node: node, Boot: "late", Incarnation: 2, Term: table.Term(), Applied: applied}

@@ -20,16 +20,16 @@ type failover struct {
 	node     *Node
 	leader   NodeID    // the last leader that this node followed
 	term     uint64    // that leader's term; 0 once this node has tried to end the term
-	prepared time.Time // when prepare() last ran
+	prepared time.Time // when openConnections last ran
 }
 
 func (f *failover) loop(ctx context.Context) error {
 	for n := f.node; pause(ctx, n.probeEvery()/2); {
-		switch quiet, silence := f.quiet(), n.silence(); {
+		switch quiet, silence := f.leaderQuietFor(), n.silenceLimit(); {
 		case quiet > 0 && quiet < silence/2 && time.Since(f.prepared) > prepareEvery:
 			f.prepared = time.Now()
-			f.prepare(ctx)
-		case quiet > silence && f.term == n.Term() && f.chosen(silence):
+			f.openConnections(ctx)
+		case quiet > silence && f.term == n.Term() && f.isBestCandidate(silence):
 			f.term = 0
 			n.log.Warn("no member reaches the leader, and this node stands for election", "leader", string(f.leader), "silent_for", quiet)
 			n.campaign(ctx)
@@ -40,15 +40,15 @@ func (f *failover) loop(ctx context.Context) error {
 
 // campaign makes a follower start an election without a pre-vote, unless ctx ends before raft takes the request.
 func (n *Node) campaign(ctx context.Context) {
-	request := &raft.TimeoutNowRequest{RPCHeader: n.header()}
+	request := &raft.TimeoutNowRequest{RPCHeader: n.rpcHeader()}
 	select {
 	case n.transport.Load().heard <- raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)}:
 	case <-ctx.Done():
 	}
 }
 
-// quiet returns how long this node has heard nothing from the leader's machine. It returns 0 if there is no leader to replace.
-func (f *failover) quiet() time.Duration {
+// leaderQuietFor returns how long this node has heard nothing from the leader's machine. It returns 0 if there is no leader to replace.
+func (f *failover) leaderQuietFor() time.Duration {
 	n := f.node
 	term := n.Term() // read before the leader, so that it is never later than that leader's term
 	if leader, known := n.Leader(); known {
@@ -59,12 +59,12 @@ func (f *failover) quiet() time.Duration {
 	if err != nil || link == nil || !n.AcrossSites() {
 		return 0
 	}
-	return min(link.quiet(), time.Since(*link.asked.Load()), n.transport.Load().silent(r))
+	return min(link.quietFor(), time.Since(*link.lastProbeReceived.Load()), n.transport.Load().silent(r))
 }
 
-// prepare opens the connections that an election and the first write after it need. Opening a connection during the election would cost two
-// or three round trips, in which another voter's timer could split the vote.
-func (f *failover) prepare(ctx context.Context) {
+// openConnections opens the connections that an election and the first write after it need. Opening a connection during the election would
+// cost two or three round trips, in which another voter's timer could split the vote.
+func (f *failover) openConnections(ctx context.Context) {
 	n := f.node
 	own, err := standingOf(n)
 	if err != nil {
@@ -72,7 +72,7 @@ func (f *failover) prepare(ctx context.Context) {
 	}
 	preparing := &n.teller.all // raft's connections ignore contexts, so shutdown closes them and then waits for this group
 	for _, s := range n.servers() {
-		if s.Suffrage != raft.Voter || s.ID == n.self || nodeOf(s.ID) == f.leader || n.links.lost(nodeOf(s.ID)) {
+		if s.Suffrage != raft.Voter || s.ID == n.self || nodeOf(s.ID) == f.leader || n.links.isUnreachable(nodeOf(s.ID)) {
 			continue
 		}
 		for _, p := range []*pool{n.control, n.bulk} {
@@ -84,16 +84,16 @@ func (f *failover) prepare(ctx context.Context) {
 		for range 3 { // for entries, heartbeats and the pipeline
 			// Raft ignores a message of term 0, and keeps the connection.
 			preparing.Go(func() {
-				_ = n.wire.Load().AppendEntries(s.ID, s.Address, &raft.AppendEntriesRequest{RPCHeader: n.header()}, new(raft.AppendEntriesResponse))
+				_ = n.wire.Load().AppendEntries(s.ID, s.Address, &raft.AppendEntriesRequest{RPCHeader: n.rpcHeader()}, new(raft.AppendEntriesResponse))
 			})
 		}
 	}
 }
 
-// chosen reports whether this node should replace the leader. It looks at the members that answer its probes. No such
+// isBestCandidate reports whether this node should replace the leader. It looks at the members that answer its probes. No such
 // member may reach the leader or know a later term. The voters among them must form a majority with this node, and none
 // of these voters may be a better candidate.
-func (f *failover) chosen(silence time.Duration) bool {
+func (f *failover) isBestCandidate(silence time.Duration) bool {
 	n := f.node
 	standing, err := standingOf(n)
 	if err != nil || !standing.Votes || n.abstains() {
@@ -104,7 +104,7 @@ func (f *failover) chosen(silence time.Duration) bool {
 	n.links.mu.Lock()
 	defer n.links.mu.Unlock()
 	for id, p := range n.links.peers {
-		if !p.fresh(silence) {
+		if !p.hasFreshReport(silence) {
 			continue
 		}
 		_, reaches := p.report.Hears[f.leader]
@@ -129,8 +129,8 @@ func (r linkReport) compare(other linkReport) int {
 		other.Fitness.compare(r.Fitness), cmp.Compare(r.Rank, other.Rank))
 }
 
-// header returns the header that identifies this node in a raft message.
-func (n *Node) header() raft.RPCHeader {
+// rpcHeader returns the header that identifies this node in a raft message.
+func (n *Node) rpcHeader() raft.RPCHeader {
 	wire := n.wire.Load()
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.self), Addr: wire.EncodePeer(n.self, wire.LocalAddr())}
 }

@@ -21,7 +21,7 @@ func (l *Leases) putUpFences(ctx context.Context, index uint64) (stop func()) {
 	if _, begun := l.fencing.LoadOrStore(index, true); begun { // once, however many wait for it
 		return func() {}
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.node.patience())
+	ctx, cancel := context.WithTimeout(ctx, l.node.eighthOfLease())
 	var all sync.WaitGroup
 	for _, id := range compacted(l.serving()) {
 		if id == string(l.cfg.ID) {

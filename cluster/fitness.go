@@ -58,19 +58,19 @@ func (f Fitness) compare(other Fitness) int {
 	return cmp.Or(cmp.Compare(f.grade(), other.grade()), cmp.Compare(f.FaultyLinks, other.FaultyLinks))
 }
 
-// relieves reports whether the node is so much fitter than a leader that it should take over. It is never true in both directions, nor
-// between nodes that are about equally unfit.
-func (f Fitness) relieves(leader Fitness) bool {
+// shouldTakeOverFrom reports whether the node is so much fitter than a leader that it should take over. It is never true in both
+// directions, nor between nodes that are about equally unfit.
+func (f Fitness) shouldTakeOverFrom(leader Fitness) bool {
 	if f.DiskStalled || f.grade() >= leader.grade() {
 		return false
 	}
 	return leader.DeviceFails || leader.DiskLatency >= max(slowSync, muchFaster*f.DiskLatency)
 }
 
-// backsRelief reports whether the node counts towards the majority that an unfit leader's successor needs. A new leader needs new
+// countsForSuccessorOf reports whether the node counts towards the majority that an unfit leader's successor needs. A new leader needs new
 // connections, and therefore working devices. If its majority includes a disk as slow as the old leader's, every commit still waits, and a
 // successor of release 0.4 times out before it gets that node's vote.
-func (f Fitness) backsRelief(leader Fitness) bool {
+func (f Fitness) countsForSuccessorOf(leader Fitness) bool {
 	return !f.DeviceFails && (f.grade() < leader.grade() || muchFaster*f.DiskLatency < leader.DiskLatency)
 }
 
@@ -88,15 +88,15 @@ func (n *Node) Fitness() Fitness {
 // MemberFitness returns the fitness of this node, and of each member that answers its probes.
 func (n *Node) MemberFitness() map[NodeID]Fitness {
 	all := map[NodeID]Fitness{n.cfg.ID: n.Fitness()}
-	for id, r := range n.reports() {
+	for id, r := range n.freshReports() {
 		all[id] = r.Fitness
 	}
 	return all
 }
 
-// shutOut reports whether this node's end of the links is at fault: every link that answers is impaired, in one direction or the other.
+// isShutOut reports whether this node's end of the links is at fault: every link that answers is impaired, in one direction or the other.
 // Like a failing device, such a fault would keep a restarted node from reaching its leader.
-func (n *Node) shutOut(own Fitness, reports map[NodeID]linkReport) bool {
+func (n *Node) isShutOut(own Fitness, reports map[NodeID]linkReport) bool {
 	for _, r := range reports {
 		if _, heard := r.Hears[n.cfg.ID]; heard || r.Distance == unreported {
 			return own.FaultyLinks > 0 && !slices.ContainsFunc(n.Links(), func(l Link) bool { return !l.Impaired && !l.Silent })
@@ -105,13 +105,13 @@ func (n *Node) shutOut(own Fitness, reports map[NodeID]linkReport) bool {
 	return true
 }
 
-// reports returns the members' latest answers to the probes, and leaves out answers that are out of date.
-func (n *Node) reports() map[NodeID]linkReport {
-	all, silence := map[NodeID]linkReport{}, n.silence()
+// freshReports returns the members' latest answers to the probes, and leaves out answers that are out of date.
+func (n *Node) freshReports() map[NodeID]linkReport {
+	all, silence := map[NodeID]linkReport{}, n.silenceLimit()
 	n.links.mu.Lock()
 	defer n.links.mu.Unlock()
 	for id, p := range n.links.peers {
-		if p.fresh(silence) {
+		if p.hasFreshReport(silence) {
 			all[id] = p.report
 		}
 	}
@@ -130,15 +130,15 @@ type parts struct {
 func (p *parts) fitness() Fitness {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	slow := p.disk.lasts()
+	slow := p.disk.isActive()
 	return Fitness{
 		DiskLatency: p.latency, DiskSlow: slow, DiskStalled: slow && p.latency >= stalledSync,
-		DeviceFails: p.device.lasts(),
+		DeviceFails: p.device.isActive(),
 	}
 }
 
-// proven reports whether the node is fit, and past any probation.
-func (p *parts) proven() bool {
+// isPastProbation reports whether the node is fit, and past any probation.
+func (p *parts) isPastProbation() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return time.Since(p.disk.until) >= p.disk.probation && time.Since(p.device.until) >= p.device.probation
@@ -160,13 +160,13 @@ func (p *parts) noteSync(took time.Duration) {
 	}
 }
 
-// strike records a bad look at the device.
-func (p *parts) strike() {
+// noteDeviceStrike records a bad look at the device.
+func (p *parts) noteDeviceStrike() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	copy(p.strikes[:], p.strikes[1:])
 	p.strikes[deviceStrikes-1] = time.Now()
-	if time.Since(p.strikes[0]) < longestCalm || p.device.lasts() {
+	if time.Since(p.strikes[0]) < longestCalm || p.device.isActive() {
 		p.device.extend()
 	}
 }
@@ -177,7 +177,7 @@ type sickness struct {
 	calm, probation time.Duration
 }
 
-func (s *sickness) lasts() bool { return time.Now().Before(s.until) }
+func (s *sickness) isActive() bool { return time.Now().Before(s.until) }
 
 func (s *sickness) extend() {
 	if well := time.Since(s.until); well >= 0 {

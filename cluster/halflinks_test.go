@@ -39,7 +39,7 @@ func TestAHalfWorkingLinkIsRelayed(t *testing.T) {
 						if fault == "dials" { // nothing needs a new connection meanwhile
 							limit = 30 * time.Second
 						}
-						w.relaysUntilHealed(links, limit)
+						w.wantRelayedUntilHealed(links, limit)
 					})
 				})
 			}
@@ -47,8 +47,8 @@ func TestAHalfWorkingLinkIsRelayed(t *testing.T) {
 	}
 }
 
-func (w *world) relaysUntilHealed(links [][2]string, limit time.Duration) {
-	defer w.serving("n1", "n2")()
+func (w *world) wantRelayedUntilHealed(links [][2]string, limit time.Duration) {
+	defer w.wantServingUntilStopped("n1", "n2")()
 	term, large := w.nodes["n1"].Term(), "set "+strings.Repeat("x", 20_000)
 	relayed := func() bool {
 		for _, l := range links {
@@ -62,7 +62,7 @@ func (w *world) relaysUntilHealed(links [][2]string, limit time.Duration) {
 	w.within(limit, "n2 relays", relayed)
 	w.write("n3", large, 5*time.Second)
 	w.within(3*time.Second, "all hold leases", func() bool { return w.leases() == 3 })
-	defer w.serving("n3")()
+	defer w.wantServingUntilStopped("n3")()
 	w.never(40*time.Second, "the route flaps", func() bool { return !relayed() })
 	w.restrict(2*time.Second, "n3", "n1")
 	w.net.Heal()
@@ -102,7 +102,7 @@ func TestOpenConnectionsAreKeptWhenNoRouteWorks(t *testing.T) {
 					w.net.DropDials(from, string(to))
 				}
 			}
-			defer w.serving("n1", "n2")()
+			defer w.wantServingUntilStopped("n1", "n2")()
 			w.never(time.Minute, "a relay", func() bool { return w.via("n1", "n3") != "" })
 			if l := first.Links()[1]; !l.Impaired || first.Links()[0].Impaired != (len(closed) > 1) {
 				t.Errorf("nobody can dial %v, and n1 has %+v", closed, first.Links())

@@ -53,7 +53,7 @@ func (s *handover) rank() rank {
 	switch m := n.Leases.member(n.cfg.ID); {
 	case m.Witness:
 		return rankWitness
-	case n.cfg.PreferLeader && !m.Withheld && n.parts.proven(): // a drained node is about to be worked on
+	case n.cfg.PreferLeader && !m.Withheld && n.parts.isPastProbation(): // a drained node is about to be worked on
 		return rankPreferred
 	}
 	return rankOrdinary
@@ -110,7 +110,7 @@ func (s *handover) better(ctx context.Context) (fit []NodeID) {
 		return !answers || id == n.cfg.ID
 	})
 	if fitness[n.cfg.ID].DiskSlow && len(others) <= len(voters)/2 {
-		return nil // the election would wait for this disk: see backsRelief
+		return nil // the election would wait for this disk: see countsForSuccessorOf
 	}
 	var mu sync.Mutex
 	found := map[NodeID]candidacy{}
@@ -149,17 +149,17 @@ func (s *handover) relief(own Fitness) (fit []NodeID) {
 	if !n.IsLeader() {
 		return nil
 	}
-	reports, voters := n.reports(), n.Voters()
-	own.DeviceFails = own.DeviceFails || n.shutOut(own, reports) // the effect on the others is the same
+	reports, voters := n.freshReports(), n.Voters()
+	own.DeviceFails = own.DeviceFails || n.isShutOut(own, reports) // the effect on the others is the same
 	reports[n.cfg.ID] = linkReport{Fitness: own}
 	for _, id := range voters {
 		r, votes := reports[id], 1
 		for other := range r.Hears {
-			if slices.Contains(voters, other) && reports[other].Fitness.backsRelief(own) {
+			if slices.Contains(voters, other) && reports[other].Fitness.countsForSuccessorOf(own) {
 				votes++
 			}
 		}
-		if r.Standing.Votes && r.Fitness.relieves(own) && votes > len(voters)/2 && n.Leases.member(id).Leaving == 0 {
+		if r.Standing.Votes && r.Fitness.shouldTakeOverFrom(own) && votes > len(voters)/2 && n.Leases.member(id).Leaving == 0 {
 			fit = append(fit, id)
 		}
 	}

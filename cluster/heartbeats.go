@@ -35,20 +35,20 @@ type contact struct {
 func (h *heartbeats) AppendEntries(
 	id raft.ServerID, addr raft.ServerAddress, q *raft.AppendEntriesRequest, r *raft.AppendEntriesResponse,
 ) error {
-	timers, c := h.timers(), h.contact(id, q.Term)
+	timers, c := h.timers(), h.contactFor(id, q.Term)
 	settling := heartbeat(q) && time.Since(c.began) < h.node.raftDiskTime(nodeOf(id))
 	// Each end of a new connection may wait one Heartbeat for a silent member to vouch for the other end: see inquire. A link that is too
 	// long for the timers gets no such help, which would only make leases and alerts flap.
 	connecting := time.Since(c.began) < 2*timers.Heartbeat && h.node.links.roundTrip(nodeOf(id)) <= Distant
 	if background := timers.acrossSites() || settling || connecting; !heartbeat(q) || !background {
-		return h.answered(c, h.raftTransport.AppendEntries(id, addr, q, r))
+		return h.noteAnswer(c, h.raftTransport.AppendEntries(id, addr, q, r))
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !c.busy {
 		c.busy = true
 		request := *q
-		h.sending.Go(func() { h.heartbeat(id, addr, &request, c) })
+		h.sending.Go(func() { h.sendHeartbeat(id, addr, &request, c) })
 	}
 	if time.Since(c.answered) > timers.Heartbeat && !settling {
 		return errNoHeartbeat
@@ -57,14 +57,14 @@ func (h *heartbeats) AppendEntries(
 	return nil
 }
 
-func (h *heartbeats) heartbeat(id raft.ServerID, addr raft.ServerAddress, q *raft.AppendEntriesRequest, c *contact) {
-	_ = h.answered(c, h.raftTransport.AppendEntries(id, addr, q, new(raft.AppendEntriesResponse))) // a failure is a missing answer
+func (h *heartbeats) sendHeartbeat(id raft.ServerID, addr raft.ServerAddress, q *raft.AppendEntriesRequest, c *contact) {
+	_ = h.noteAnswer(c, h.raftTransport.AppendEntries(id, addr, q, new(raft.AppendEntriesResponse))) // a failure is a missing answer
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c.busy = false
 }
 
-func (h *heartbeats) contact(id raft.ServerID, term uint64) *contact {
+func (h *heartbeats) contactFor(id raft.ServerID, term uint64) *contact {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if term > h.term {
@@ -76,8 +76,8 @@ func (h *heartbeats) contact(id raft.ServerID, term uint64) *contact {
 	return h.contacts[id]
 }
 
-// answered records the time of the follower's answer if err is nil. It returns err.
-func (h *heartbeats) answered(c *contact, err error) error {
+// noteAnswer records the time of the follower's answer if err is nil. It returns err.
+func (h *heartbeats) noteAnswer(c *contact, err error) error {
 	if err == nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()

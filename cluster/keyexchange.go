@@ -18,7 +18,7 @@ func (i *identity) requiresHybrid() bool { return i.hybridOnly != nil && i.hybri
 // finds no common group answers with an alert that names no cause. The check runs before the client has sent its certificate or any data.
 func (i *identity) checkKeyExchange(chosen tls.CurveID) error {
 	if i.requiresHybrid() && !isHybrid(chosen) {
-		return classical("chose", chosen)
+		return classicalGroupError("chose", chosen)
 	}
 	return nil
 }
@@ -32,7 +32,7 @@ func (i *identity) limitKeyExchange(c *tls.Config, offered []tls.CurveID) (limit
 	limited = c.Clone()
 	limited.CurvePreferences = hybridGroups
 	if !slices.ContainsFunc(offered, isHybrid) {
-		cause = classical("offers only", offered[:min(len(offered), maxNamedGroups)]...)
+		cause = classicalGroupError("offers only", offered[:min(len(offered), maxNamedGroups)]...)
 	}
 	return limited, cause
 }
@@ -40,6 +40,6 @@ func (i *identity) limitKeyExchange(c *tls.Config, offered []tls.CurveID) (limit
 // maxNamedGroups bounds what an unauthenticated client can put into an error, so that the advice after it fits into a log line.
 const maxNamedGroups = 4
 
-func classical(did string, groups ...tls.CurveID) error {
+func classicalGroupError(did string, groups ...tls.CurveID) error {
 	return fmt.Errorf("%w: the peer %s %v; if it is a node, upgrade it", ErrClassical, did, groups)
 }

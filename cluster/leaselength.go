@@ -53,21 +53,21 @@ func (l *Leases) allSetFar() bool {
 			continue
 		}
 		p := l.node.links.peers[m.ID]
-		if p == nil || p.report.Distance != setFar && (p.report.Distance != unreported || !p.patient) {
+		if p == nil || p.report.Distance != setFar && (p.report.Distance != unreported || !p.hasLongDeadline) {
 			return false
 		}
 	}
 	return true
 }
 
-// notePatience infers the setting of a node of release 0.3, which does not report it, from the deadline of the node's renewal. The deadline
-// is 0.56 s with the short lease and 1.9 s with the long lease, and delays can only shorten it.
-func (l *Leases) notePatience(ctx context.Context, from NodeID) {
+// noteRenewalDeadline infers the setting of a node of release 0.3, which does not report it, from the deadline of the node's renewal. The
+// deadline is 0.56 s with the short lease and 1.9 s with the long lease, and delays can only shorten it.
+func (l *Leases) noteRenewalDeadline(ctx context.Context, from NodeID) {
 	deadline, limited := ctx.Deadline()
 	l.node.links.mu.Lock()
 	defer l.node.links.mu.Unlock()
 	if p := l.node.links.peers[from]; p != nil {
-		p.patient = limited && time.Until(deadline) > 2*l.cfg.Lease.Period()
+		p.hasLongDeadline = limited && time.Until(deadline) > 2*l.cfg.Lease.Period()
 	}
 }
 
@@ -98,19 +98,19 @@ func (l *Leases) wantedLength() (LeaseChange, bool) {
 	if table == nil || length == lease.Unrecorded || l.cfg.ChangeLease == nil || len(l.cfg.Members()) == 0 {
 		return LeaseChange{}, false
 	}
-	switch extent, by := l.node.extent(); {
+	switch extent, by := l.node.largestDistance(); {
 	case length != lease.Long && extent == setFar:
 		return LeaseChange{To: lease.Long, Reason: fmt.Sprintf("node %s has the setting network: wan", by)}, true
 	case length != lease.Long && extent == far:
 		return LeaseChange{To: lease.Long, Reason: fmt.Sprintf("node %s measures round trips over %s", by, Distant)}, true
-	case length == lease.Long && extent == near && l.node.links.complete(len(l.cfg.Members())):
+	case length == lease.Long && extent == near && l.node.links.coversAllMembers(len(l.cfg.Members())):
 		return LeaseChange{To: lease.Shortening, Reason: "all nodes measure short round trips, or have the setting network: lan"}, true
 	}
 	return LeaseChange{To: lease.Short, Shortened: shortened}, length == lease.Shortening && table.LongExpired()
 }
 
-// complete reports whether there is a link to each other member. A node that has just started has no links yet.
-func (l *links) complete(members int) bool {
+// coversAllMembers reports whether there is a link to each other member. A node that has just started has no links yet.
+func (l *links) coversAllMembers(members int) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.peers) == members-1

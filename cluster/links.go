@@ -17,8 +17,8 @@ import (
 const (
 	// Distant is the round trip above which two nodes are in different sites.
 	Distant = 10 * time.Millisecond
-	// remote is the round trip at which the LAN() timers stop working. Load alone cannot cause it, so a short measurement is enough.
-	remote = 50 * time.Millisecond
+	// remoteRoundTrip is the round trip at which the LAN() timers stop working. Load alone cannot cause it, so a short measurement is enough.
+	remoteRoundTrip = 50 * time.Millisecond
 	// probePeriod is the time between two probes of a member. Across sites it is half as long, because a cut must be noticed in time.
 	probePeriod = 500 * time.Millisecond
 	// silentProbes is the number of probe periods without an answer after which a link is silent. Across sites, that is 1.5 s.
@@ -46,7 +46,7 @@ type linkReport struct {
 	Standing Standing
 	Rank     rank
 	Fitness  Fitness
-	Fsync    time.Duration // see parts.fsync
+	Fsync    time.Duration // see parts.fsyncLatency
 }
 
 // links probes every other member on a direct connection. It needs no leader, and its results never decide whether a lease is valid.
@@ -63,19 +63,19 @@ type links struct {
 
 // peerLink is guarded by links.mu, except for its atomic fields.
 type peerLink struct {
-	server   raft.Server
-	answered atomic.Pointer[time.Time] // when bytes last came in on a direct connection that this node dialed
-	asked    atomic.Pointer[time.Time] // when the peer's last probe came in
+	server            raft.Server
+	answered          atomic.Pointer[time.Time] // when bytes last came in on a direct connection that this node dialed
+	lastProbeReceived atomic.Pointer[time.Time] // when the peer's last probe came in
 
-	addr      string          // where the peer last proved its key
-	samples   []time.Duration // the latest is last
-	roundTrip time.Duration
-	unbroken  time.Time // since when the link has been neither silent nor impaired
-	report    linkReport
-	reported  time.Time
-	patient   bool // see notePatience
-	route     *route
-	trials    trials
+	addr            string          // where the peer last proved its key
+	samples         []time.Duration // the latest is last
+	roundTrip       time.Duration
+	healthySince    time.Time // since when the link has been neither silent nor impaired
+	report          linkReport
+	reported        time.Time
+	hasLongDeadline bool // see noteRenewalDeadline
+	route           *route
+	trials          trials
 }
 
 func newLinks(n *Node) *links {
@@ -86,13 +86,13 @@ func newLinks(n *Node) *links {
 
 // Links returns this node's view of the path to each other member, sorted by name.
 func (n *Node) Links() []Link {
-	l, silence, own := n.links, n.silence(), n.parts.fitness()
+	l, silence, own := n.links, n.silenceLimit(), n.parts.fitness()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := make([]Link, 0, len(l.peers))
 	for _, id := range slices.Sorted(maps.Keys(l.peers)) {
 		p := l.peers[id]
-		link := Link{To: id, RoundTrip: p.roundTrip, Steady: p.steady(), Silent: p.quiet() > silence}
+		link := Link{To: id, RoundTrip: p.roundTrip, Steady: p.hasEnoughSamples(), Silent: p.quietFor() > silence}
 		link.Impaired = !link.Silent && p.trials.impaired() && !own.DeviceFails && !p.report.Fitness.DeviceFails
 		if _, relays := l.detour(p.route.via, id, silence); relays {
 			link.Via = p.route.via
@@ -110,8 +110,8 @@ func (n *Node) probeEvery() time.Duration {
 	return probePeriod
 }
 
-// silence is how long a member may leave probes unanswered before its link counts as cut.
-func (n *Node) silence() time.Duration { return silentProbes * n.probeEvery() }
+// silenceLimit is how long a member may leave probes unanswered before its link counts as cut.
+func (n *Node) silenceLimit() time.Duration { return silentProbes * n.probeEvery() }
 
 // loop probes the members, and acts on the results. A probe does not wait for the previous probe. A sudden delay therefore interrupts the
 // answers only once, and TCP notices a lost packet when the next probe is sent.
@@ -120,11 +120,11 @@ func (l *links) loop(ctx context.Context) error {
 	var probing sync.WaitGroup
 	defer probing.Wait()
 	for n := l.node; ; {
-		for _, p := range l.follow(n.members.known()) {
+		for _, p := range l.syncPeers(n.members.known()) {
 			probing.Go(func() { l.probe(ctx, p) })
 			l.startTrials(ctx, p, &probing)
 		}
-		l.chooseRoutes(n.silence())
+		l.chooseRoutes(n.silenceLimit())
 		l.sidelined.Store(l.isSidelined())
 		if err := n.fitTimers(); err != nil {
 			return err
@@ -135,24 +135,24 @@ func (l *links) loop(ctx context.Context) error {
 	}
 }
 
-// follow adds and removes links so that there is one peerLink for each other member, and returns all links.
-func (l *links) follow(members []raft.Server) []*peerLink {
+// syncPeers adds and removes links so that there is one peerLink for each other member, and returns all links.
+func (l *links) syncPeers(members []raft.Server) []*peerLink {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for id, p := range l.peers {
 		if find(members, id).ID != p.server.ID {
 			delete(l.peers, id)
 			l.probes.drop(id)
-			p.trials.keep(nil)
+			p.trials.replaceKept(nil)
 		}
 	}
 	for _, s := range members {
 		if id := nodeOf(s.ID); s.ID != l.node.self && l.peers[id] == nil {
 			now, p := time.Now(), &peerLink{server: s, route: l.firstRoute(s.ID)}
 			delete(l.unprobed, s.ID)
-			p.unbroken = now
+			p.healthySince = now
 			p.answered.Store(&now)
-			p.asked.Store(&now)
+			p.lastProbeReceived.Store(&now)
 			l.peers[id] = p
 		}
 	}
@@ -180,8 +180,8 @@ func (l *links) roundTrip(id NodeID) time.Duration {
 	return p.roundTrip
 }
 
-// longest is the longest round trip between any two members that this node knows of.
-func (l *links) longest() (longest time.Duration) {
+// longestKnownRoundTrip is the longest round trip between any two members that this node knows of.
+func (l *links) longestKnownRoundTrip() (longest time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, p := range l.peers {
@@ -193,13 +193,13 @@ func (l *links) longest() (longest time.Duration) {
 	return longest
 }
 
-// lost reports whether a member is silent and no relay reaches it.
-func (l *links) lost(id NodeID) bool {
-	silence := l.node.silence()
+// isUnreachable reports whether a member is silent and no relay reaches it.
+func (l *links) isUnreachable(id NodeID) bool {
+	silence := l.node.silenceLimit()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p := l.peers[id]
-	if p == nil || p.quiet() <= silence {
+	if p == nil || p.quietFor() <= silence {
 		return false
 	}
 	_, relayed := l.detour(p.route.via, id, silence)
@@ -225,52 +225,54 @@ func (l *links) probe(ctx context.Context, p *peerLink) {
 	took := time.Since(sent)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	p.sample(took)
+	p.addSample(took)
 	p.report, p.reported = reply.Value, time.Now()
 }
 
 func (s *peerServer) probe(ctx context.Context, _ *nothing) (*answer[linkReport], error) {
 	n := s.node
 	if p := n.links.peer(caller(ctx)); p != nil {
-		p.asked.Store(new(time.Now()))
+		p.lastProbeReceived.Store(new(time.Now()))
 	}
 	standing, err := standingOf(n)
 	report := linkReport{
-		Distance: n.distance(), Hears: n.links.hears(n.silence()), Term: n.Term(), Standing: standing, Rank: n.handover.rank(),
-		Fitness: n.Fitness(), Fsync: n.parts.fsync(),
+		Distance: n.distance(), Hears: n.links.reachableMembers(n.silenceLimit()), Term: n.Term(), Standing: standing, Rank: n.handover.rank(),
+		Fitness: n.Fitness(), Fsync: n.parts.fsyncLatency(),
 	}
 	return answered(ctx, report, err)
 }
 
-// hears returns the value for linkReport.Hears. It leaves out a member that has only just returned, so that no node relays to that member
-// while direct connections are still being made.
-func (l *links) hears(silence time.Duration) map[NodeID]time.Duration {
+// reachableMembers returns the value for linkReport.Hears. It leaves out a member that has only just returned, so that no node relays to
+// that member while direct connections are still being made.
+func (l *links) reachableMembers(silence time.Duration) map[NodeID]time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := make(map[NodeID]time.Duration)
 	for id, p := range l.peers {
-		if p.fresh(silence) && time.Since(p.unbroken) > 2*silence {
+		if p.hasFreshReport(silence) && time.Since(p.healthySince) > 2*silence {
 			all[id] = p.roundTrip
 		}
 	}
 	return all
 }
 
-// sample records the duration of one probe, and updates the round trip.
-func (p *peerLink) sample(took time.Duration) {
+// addSample records the duration of one probe, and updates the round trip.
+func (p *peerLink) addSample(took time.Duration) {
 	p.samples = append(p.samples[max(0, len(p.samples)+1-keptSamples):], max(took, time.Microsecond))
 	if len(p.samples) < firstSamples {
 		return
 	}
-	if p.roundTrip = slices.Min(p.samples[max(0, len(p.samples)-recentSamples):]); p.roundTrip < remote {
+	if p.roundTrip = slices.Min(p.samples[max(0, len(p.samples)-recentSamples):]); p.roundTrip < remoteRoundTrip {
 		p.roundTrip = slices.Min(p.samples)
 	}
 }
 
-func (p *peerLink) steady() bool { return len(p.samples) >= recentSamples }
+func (p *peerLink) hasEnoughSamples() bool { return len(p.samples) >= recentSamples }
 
-// quiet returns how long the direct path has not answered.
-func (p *peerLink) quiet() time.Duration { return time.Since(*p.answered.Load()) }
+// quietFor returns how long the direct path has not answered.
+func (p *peerLink) quietFor() time.Duration { return time.Since(*p.answered.Load()) }
 
-// fresh reports whether the peer's report is recent enough to act on.
-func (p *peerLink) fresh(silence time.Duration) bool { return time.Since(p.reported) < silence/2 }
+// hasFreshReport reports whether the peer's report is recent enough to act on.
+func (p *peerLink) hasFreshReport(silence time.Duration) bool {
+	return time.Since(p.reported) < silence/2
+}

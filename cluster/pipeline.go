@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// messagesPerRoundTrip is the highest rate of messages with entries: see pipeline.gap.
+	// messagesPerRoundTrip is the highest rate of messages with entries: see pipeline.batchPause.
 	messagesPerRoundTrip = 32
 	// pipelineAppends and pipelineNotices bound the unanswered messages with and without entries.
 	pipelineAppends, pipelineNotices = messagesPerRoundTrip + 8, 2 * messagesPerRoundTrip
@@ -38,9 +38,9 @@ type pipeline struct {
 	answers          chan raft.AppendFuture
 	failed, closed   chan struct{}
 
-	took    atomic.Int64 // how long the last answer to entries took
-	start   sync.Once
-	running sync.WaitGroup
+	lastAnswerTime atomic.Int64 // how long the last answer to entries took
+	start          sync.Once
+	running        sync.WaitGroup
 }
 
 // AppendEntriesPipeline implements raft.Transport. Within a site one message at a time is cheaper, because it makes larger batches.
@@ -135,17 +135,17 @@ func (p *pipeline) send(next raft.AppendEntriesRequest) {
 		}
 		if more {
 			select {
-			case <-time.After(p.gap(roundTrip)):
+			case <-time.After(p.batchPause(roundTrip)):
 			case <-p.closed:
 			}
 		}
 	}
 }
 
-// gap returns the pause after a message with entries, during which the next batch accumulates. The pause grows with the time that messages
-// spend in a queue, so that a follower with a slow disk gets fewer and larger batches.
-func (p *pipeline) gap(roundTrip time.Duration) time.Duration {
-	queued := time.Duration(p.took.Load()) - roundTrip
+// batchPause returns the pause after a message with entries, during which the next batch accumulates. The pause grows with the time that
+// messages spend in a queue, so that a follower with a slow disk gets fewer and larger batches.
+func (p *pipeline) batchPause(roundTrip time.Duration) time.Duration {
+	queued := time.Duration(p.lastAnswerTime.Load()) - roundTrip
 	return max(roundTrip/messagesPerRoundTrip, min(queued, roundTrip)/3)
 }
 
@@ -185,7 +185,7 @@ func (p *pipeline) receive() {
 			}
 			entries := len(f.Request().Entries) > 0
 			if <-p.window(entries); entries {
-				p.took.Store(int64(time.Since(f.Start())))
+				p.lastAnswerTime.Store(int64(time.Since(f.Start())))
 			}
 		case <-p.failed:
 		case <-p.closed:

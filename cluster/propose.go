@@ -11,7 +11,9 @@ import (
 
 // enqueueTime bounds how long an entry waits until raft takes it: it is longer than any pause of a working disk, and it
 // ends the goroutine that waits for a stuck one.
-func (n *Node) enqueueTime() time.Duration { return 5*time.Second + commitFsyncs*n.parts.fsync() }
+func (n *Node) enqueueTime() time.Duration {
+	return 5*time.Second + commitFsyncs*n.parts.fsyncLatency()
+}
 
 // Propose appends data to the log and returns its index and what the FSM answered. It works on the leader only, else the error
 // is ErrNotLeader. ErrOutcomeUnknown says that the entry may still be committed; ErrNotLeader, ErrBusy, ErrTooLarge and
@@ -25,7 +27,7 @@ func (n *Node) Propose(ctx context.Context, data []byte) (index uint64, response
 		return 0, nil, err
 	}
 	applied := future.(raft.ApplyFuture)
-	n.throttle.committed(applied.Index(), len(data))
+	n.throttle.noteCommitted(applied.Index(), len(data))
 	return applied.Index(), applied.Response(), nil
 }
 

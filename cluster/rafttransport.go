@@ -103,7 +103,7 @@ func (t *raftTransport) screen(ctx context.Context, behind func() bool) {
 		if rpc.Reader != nil {
 			rpc.RespChan = afterSnapshot(ctx, rpc)
 		}
-		if t.refuse(rpc) || (behind() || t.disturbs(rpc)) && refuseVote(rpc) {
+		if t.refuse(rpc) || (behind() || t.disturbsElection(rpc)) && refuseVote(rpc) {
 			continue
 		}
 		if q, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
@@ -289,7 +289,7 @@ func (t *raftTransport) accept(from raft.ServerID, q *raft.AppendEntriesRequest,
 	err := t.answered(from, q.Term, r.Term)
 	if err == nil && r.Success {
 		t.node.teller.confirmed(nodeOf(from), q)
-		t.node.throttle.confirmed(nodeOf(from), q)
+		t.node.throttle.noteConfirmed(nodeOf(from), q)
 	}
 	return err
 }
@@ -311,7 +311,7 @@ func (t *raftTransport) RequestVote(id raft.ServerID, addr raft.ServerAddress, q
 func (t *raftTransport) RequestPreVote(id raft.ServerID, addr raft.ServerAddress, q *raft.RequestPreVoteRequest, r *raft.RequestPreVoteResponse) error {
 	for t.preVote.Store(q); ; *r = (raft.RequestPreVoteResponse{}) {
 		err := t.preVoteOnce(id, addr, q, r)
-		if decided := err == nil && (r.Granted || r.Term > q.Term); decided || !t.asksAgain(q) {
+		if decided := err == nil && (r.Granted || r.Term > q.Term); decided || !t.waitToRepeatPreVote(q) {
 			return err
 		}
 	}

@@ -203,7 +203,7 @@ func (n *Node) reconcile(ctx context.Context, seen *constancy) error {
 }
 
 func (n *Node) standings(table *lease.Table) tableStandings {
-	return tableStandings{table: table, applied: n.cfg.Applied(), fresh: 2 * n.patience(), serving: n.Leases.serving(), leases: n.Leases}
+	return tableStandings{table: table, applied: n.cfg.Applied(), fresh: 2 * n.eighthOfLease(), serving: n.Leases.serving(), leases: n.Leases}
 }
 
 func (c change) start(r *raft.Raft) raft.Future {

@@ -89,10 +89,10 @@ func readName(from io.Reader) (NodeID, error) {
 
 // provedAddr returns the address at which a member answers this node directly, or "" if the member does not answer.
 func (l *links) provedAddr(id NodeID) string {
-	silence := l.node.silence()
+	silence := l.node.silenceLimit()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if p := l.peers[id]; p != nil && p.quiet() <= silence {
+	if p := l.peers[id]; p != nil && p.quietFor() <= silence {
 		return p.addr
 	}
 	return ""

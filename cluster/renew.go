@@ -96,7 +96,7 @@ func (l *Leases) renewLoop(ctx context.Context) error {
 		if disputed := errors.Is(err, lease.ErrDisputed) || errors.Is(err, lease.ErrOutvoted); disputed || err == nil {
 			l.disputed.Store(disputed)
 		}
-		limit := 16*l.node.patience() + l.node.CommitTime() // a voter is evidence only once it has caught up
+		limit := 16*l.node.eighthOfLease() + l.node.CommitTime() // a voter is evidence only once it has caught up
 		if l.unheard.tooLong(l.node.IsLeader(), errors.Is(err, lease.ErrNoEvidence), limit) {
 			l.log.Warn("this node leads, and the others do not reach it: is its cluster port behind a firewall? It hands the leadership over, because nobody else can get a lease")
 			l.node.handOver(ctx)
@@ -221,7 +221,7 @@ func (l *Leases) renew(ctx context.Context, misses int) error {
 // connections chooses the pool for a renewal. After a miss it tries the probes' connection, because lost packets can stall one connection
 // for seconds while others work, and a new one would take several round trips.
 func (l *Leases) connections(misses int) *pool {
-	if p := l.node.links.peer(l.granter); misses%2 == 1 && p != nil && p.quiet() < l.node.silence()/2 {
+	if p := l.node.links.peer(l.granter); misses%2 == 1 && p != nil && p.quietFor() < l.node.silenceLimit()/2 {
 		return l.node.links.probes
 	}
 	return l.node.control

@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// directAgain is how long a direct link must work before connections return to it. Each change of route closes the connections.
-const directAgain = 10 * time.Second
+// returnToDirectAfter is how long a direct link must work before connections return to it. Each change of route closes the connections.
+const returnToDirectAfter = 10 * time.Second
 
 // route is one path to a member, direct or through a relay. Leaving a route closes its connections and cancels its dials, which would
 // otherwise wait for their timeouts.
@@ -28,8 +28,8 @@ func newRoute(via NodeID) *route {
 	return &route{via: via, left: make(chan struct{}), conns: make(map[*routeConn]struct{})}
 }
 
-// keep adds a connection to the route. It returns false if the route has been left.
-func (p *route) keep(c *routeConn) bool {
+// addConn adds a connection to the route. It returns false if the route has been left.
+func (p *route) addConn(c *routeConn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.conns != nil {
@@ -81,10 +81,10 @@ func (l *links) chooseRoutes(silence time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for id, p := range l.peers {
-		via, silent := p.route.via, p.quiet() > silence
+		via, silent := p.route.via, p.quietFor() > silence
 		impaired := p.trials.impaired()
 		if silent || impaired {
-			p.unbroken = time.Now()
+			p.healthySince = time.Now()
 		}
 		_, relays := l.detour(via, id, silence)
 		switch {
@@ -94,7 +94,7 @@ func (l *links) chooseRoutes(silence time.Duration) {
 			if _, works := l.detour(p.trials.relay, id, silence); works && !relays {
 				via, p.trials.relay = p.trials.relay, ""
 			}
-		case !silent && (!relays || (time.Since(p.unbroken) > directAgain && p.trials.failed == 0)):
+		case !silent && (!relays || (time.Since(p.healthySince) > returnToDirectAfter && p.trials.failed == 0)):
 			via = ""
 		}
 		if via == p.route.via {
@@ -113,7 +113,7 @@ func (l *links) chooseRoutes(silence time.Duration) {
 // detour returns the round trip to a member through a relay, and whether that relay reaches the member now. The caller holds l.mu.
 func (l *links) detour(via, to NodeID, silence time.Duration) (time.Duration, bool) {
 	relay := l.peers[via]
-	if relay == nil || via == to || !relay.fresh(silence) || relay.trials.impaired() {
+	if relay == nil || via == to || !relay.hasFreshReport(silence) || relay.trials.impaired() {
 		return 0, false
 	}
 	onward, hears := relay.report.Hears[to]
@@ -200,17 +200,17 @@ func (n *Node) dialOn(ctx context.Context, on *route, proto string, to raft.Serv
 				return nil, err //nolint:wrapcheck // dialTLS names the address
 			}
 			raw = &routeConn{Conn: below, route: on}
-			return raw.join()
+			return raw.joinRoute()
 		}, addr, n.identity.client(proto, to.ID))
 		if err != nil {
 			return nil, err
 		}
 		// Only after the handshake: bytes from another host at that address must not count as the member's answer.
-		raw.direct = n.links.found(to, addr)
+		raw.direct = n.links.noteProvedAddr(to, addr)
 		return conn, nil
 	})
 	if err != nil {
-		n.links.doubt(nodeOf(to.ID))
+		n.links.scheduleNewConnTrial(nodeOf(to.ID))
 		return nil, err
 	}
 	n.members.places.note(machineIn(to.ID), addr)
@@ -218,17 +218,17 @@ func (n *Node) dialOn(ctx context.Context, on *route, proto string, to raft.Serv
 	return conn, nil
 }
 
-// join adds a new connection to its route.
-func (c *routeConn) join() (net.Conn, error) {
-	if c.route != nil && !c.route.keep(c) {
+// joinRoute adds a new connection to its route.
+func (c *routeConn) joinRoute() (net.Conn, error) {
+	if c.route != nil && !c.route.addConn(c) {
 		return nil, errors.Join(net.ErrClosed, c.Close())
 	}
 	return c, nil
 }
 
-// found records the address at which a member has proved its key. It returns the member's link, or nil if this node does
+// noteProvedAddr records the address at which a member has proved its key. It returns the member's link, or nil if this node does
 // not probe that machine.
-func (l *links) found(to raft.Server, addr string) *peerLink {
+func (l *links) noteProvedAddr(to raft.Server, addr string) *peerLink {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p := l.peers[nodeOf(to.ID)]
@@ -253,5 +253,5 @@ func (n *Node) dialRelay(ctx context.Context, on *route, to raft.Server) (net.Co
 	if _, err := fmt.Fprintf(conn, "%s\n", nodeOf(to.ID)); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	return (&routeConn{Conn: conn, route: on}).join()
+	return (&routeConn{Conn: conn, route: on}).joinRoute()
 }

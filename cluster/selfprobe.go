@@ -60,7 +60,7 @@ func (n *Node) probeDevice(ctx context.Context) error {
 			if !n.parts.fitness().DeviceFails {
 				n.log.Warn("the HSM has failed a check", "err", l.err, "took", l.took, "losses", losses)
 			}
-			n.parts.strike()
+			n.parts.noteDeviceStrike()
 		}
 		seen = losses
 	})

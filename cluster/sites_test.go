@@ -64,8 +64,8 @@ func (w *world) acrossSites(layout clustertest.RoundTrips) {
 	time.Sleep(15 * time.Second)
 }
 
-// serving fails the test if one of the nodes is without a lease at any moment before the returned function is called.
-func (w *world) serving(ids ...cluster.NodeID) (stop func()) {
+// wantServingUntilStopped fails the test if one of the nodes is without a lease at any moment before the returned function is called.
+func (w *world) wantServingUntilStopped(ids ...cluster.NodeID) (stop func()) {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var watching sync.WaitGroup
 	for _, id := range ids {
@@ -202,7 +202,7 @@ func TestTheLeadersSiteIsLost(t *testing.T) {
 				for i := c.lost; i < len(c.layout); i++ {
 					left = append(left, nth(i))
 				}
-				defer w.serving(left...)()
+				defer w.wantServingUntilStopped(left...)()
 				for i := range c.lost {
 					w.net.Isolate(string(nth(i)), w.others(nth(i))...)
 				}
@@ -229,7 +229,7 @@ func TestACutLinkIsRelayed(t *testing.T) {
 			t.Parallel()
 			inWorld(t, func(t *testing.T, w *world) {
 				w.acrossSites(threeSites)
-				defer w.serving("n1", "n2", "n3")()
+				defer w.wantServingUntilStopped("n1", "n2", "n3")()
 				term := w.nodes["n1"].Term()
 				for _, cut := range cuts {
 					w.net.Cut(cut[0], cut[1])
@@ -272,7 +272,7 @@ func TestShortFaultsCostNoLeaseAndNoElection(t *testing.T) {
 	t.Parallel()
 	inWorld(t, func(t *testing.T, w *world) {
 		w.acrossSites(threeSites)
-		defer w.serving("n1", "n2", "n3")()
+		defer w.wantServingUntilStopped("n1", "n2", "n3")()
 		term := w.nodes["n1"].Term()
 		for range 3 {
 			w.spread(apart(1500))
@@ -297,7 +297,7 @@ func TestLostPacketsCostNoLease(t *testing.T) {
 	t.Parallel()
 	inWorld(t, func(t *testing.T, w *world) {
 		w.acrossSites(threeSites)
-		defer w.serving("n1", "n2", "n3")()
+		defer w.wantServingUntilStopped("n1", "n2", "n3")()
 		by := seed.Rand(t)
 		for from := range 3 {
 			for _, to := range w.others(nth(from)) {

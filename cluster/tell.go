@@ -139,7 +139,7 @@ func (t *teller) sayCommitted(to NodeID, index uint64) {
 		return
 	}
 	_ = transport.AppendEntries(server.ID, "", &raft.AppendEntriesRequest{
-		RPCHeader: t.node.header(),
+		RPCHeader: t.node.rpcHeader(),
 		Term:      last.Term, PrevLogEntry: index, PrevLogTerm: last.Term, LeaderCommitIndex: index,
 	}, new(raft.AppendEntriesResponse))
 }

@@ -37,22 +37,22 @@ type throttle struct {
 	term     uint64
 	backlogs map[NodeID]*backlog // in that term
 	admitted int                 // bytes of the writes that were admitted and have not finished
-	waiting  []*throttled        // in the order of admission
+	waiting  []*waitingWrite     // in the order of admission
 }
 
-type throttled struct {
+type waitingWrite struct {
 	size     int
 	admitted chan struct{}
 }
 
 // backlog is what one follower has yet to confirm. Sizes are bytes of entries' data.
 type backlog struct {
-	roundTrip time.Duration
-	has       uint64
-	owed      []owedEntry // committed, and not confirmed
-	owedSize  int
-	receipts  []receipt // the latest is last
-	received  int       // the sum of the receipts
+	roundTrip      time.Duration
+	confirmedIndex uint64
+	owed           []owedEntry // committed, and not confirmed
+	owedSize       int
+	receipts       []receipt // the latest is last
+	received       int       // the sum of the receipts
 	// credit lets writers use half of the bytes that a follower confirms while its backlog exceeds its window, as after an outage. The
 	// follower catches up with the other half, and writers need not wait until it has caught up.
 	credit       int
@@ -73,17 +73,17 @@ type receipt struct {
 // Within one site, it delays the write until a slot is free. A leader calls it before Propose for writes that can wait,
 // never for a restriction, and calls done when the write has ended. The only error is that of ctx.
 func (n *Node) Throttle(ctx context.Context, size int) (done func(), err error) {
-	if n.links.longest() <= Distant {
+	if n.links.longestKnownRoundTrip() <= Distant {
 		return n.takeWriteSlot(ctx)
 	}
 	t := &n.throttle
-	w := &throttled{size: size, admitted: make(chan struct{})}
+	w := &waitingWrite{size: size, admitted: make(chan struct{})}
 	limit := maxLargeDelay
 	t.change(func() {
 		at := len(t.waiting)
 		if size <= smallWrite {
 			limit = maxSmallDelay
-			if large := slices.IndexFunc(t.waiting, func(w *throttled) bool { return w.size > smallWrite }); large >= 0 {
+			if large := slices.IndexFunc(t.waiting, func(w *waitingWrite) bool { return w.size > smallWrite }); large >= 0 {
 				at = large
 			}
 		}
@@ -123,12 +123,12 @@ func (t *throttle) change(f func()) {
 func (t *throttle) reserve(size int) bool {
 	now := time.Now()
 	for _, b := range t.backlogs {
-		if b.full(t.admitted, now) && b.credit <= 0 {
+		if b.isWindowFull(t.admitted, now) && b.credit <= 0 {
 			return false
 		}
 	}
 	for _, b := range t.backlogs {
-		if b.full(t.admitted, now) {
+		if b.isWindowFull(t.admitted, now) {
 			b.credit -= size
 		}
 	}
@@ -136,12 +136,12 @@ func (t *throttle) reserve(size int) bool {
 	return true
 }
 
-// committed records a command that this leader has committed. It is called for every command, throttled or not.
-func (t *throttle) committed(index uint64, size int) {
+// noteCommitted records a command that this leader has committed. It is called for every command, throttled or not.
+func (t *throttle) noteCommitted(index uint64, size int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, b := range t.backlogs {
-		if index <= b.has {
+		if index <= b.confirmedIndex {
 			continue
 		}
 		switch len(b.owed) {
@@ -154,11 +154,11 @@ func (t *throttle) committed(index uint64, size int) {
 	}
 }
 
-// confirmed records a message that a follower has accepted.
-func (t *throttle) confirmed(by NodeID, q *raft.AppendEntriesRequest) {
+// noteConfirmed records a message that a follower has accepted.
+func (t *throttle) noteConfirmed(by NodeID, q *raft.AppendEntriesRequest) {
 	var roundTrip time.Duration // 0 means that this follower does not hold writers back
 	if heartbeat(q) {
-		roundTrip = t.node.servingAt(by)
+		roundTrip = t.node.servingRoundTrip(by)
 	}
 	t.change(func() {
 		if q.Term > t.term {
@@ -179,8 +179,8 @@ func (t *throttle) confirmed(by NodeID, q *raft.AppendEntriesRequest) {
 	})
 }
 
-// servingAt returns the round trip to a member that serves in another site, and 0 for any other node.
-func (n *Node) servingAt(id NodeID) time.Duration {
+// servingRoundTrip returns the round trip to a member that serves in another site, and 0 for any other node.
+func (n *Node) servingRoundTrip(id NodeID) time.Duration {
 	roundTrip := n.links.roundTrip(id)
 	if roundTrip <= Distant {
 		return 0
@@ -192,30 +192,30 @@ func (n *Node) servingAt(id NodeID) time.Duration {
 }
 
 func (b *backlog) confirm(q *raft.AppendEntriesRequest, admitted int, now time.Time) {
-	if b.heard = now; lastOf(q) <= b.has {
+	if b.heard = now; lastOf(q) <= b.confirmedIndex {
 		return
 	}
 	size := 0
 	for _, e := range q.Entries {
 		size += len(e.Data)
 	}
-	b.has, b.moved = lastOf(q), now
+	b.confirmedIndex, b.moved = lastOf(q), now
 	b.receipts, b.received = append(b.receipts, receipt{now, size}), b.received+size
 	b.owed = slices.DeleteFunc(b.owed, func(e owedEntry) bool {
-		if e.index <= b.has {
+		if e.index <= b.confirmedIndex {
 			b.owedSize -= e.size
 		}
-		return e.index <= b.has
+		return e.index <= b.confirmedIndex
 	})
-	if b.full(admitted, now) {
+	if b.isWindowFull(admitted, now) {
 		b.credit = min(b.credit+size/2, minWindow)
 	} else {
 		b.credit = 0
 	}
 }
 
-// full reports whether the follower makes progress, and the admitted writes fill its window.
-func (b *backlog) full(admitted int, now time.Time) bool {
+// isWindowFull reports whether the follower makes progress, and the admitted writes fill its window.
+func (b *backlog) isWindowFull(admitted int, now time.Time) bool {
 	for len(b.receipts) > 0 && now.Sub(b.receipts[0].at) > b.roundTrip+queueTime {
 		b.receipts, b.received = b.receipts[1:], b.received-b.receipts[0].size
 	}

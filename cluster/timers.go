@@ -62,19 +62,20 @@ func (n *Node) distance() distance {
 	d := near
 	for _, p := range n.links.peers {
 		switch {
-		case p.roundTrip > Distant && p.steady():
+		case p.roundTrip > Distant && p.hasEnoughSamples():
 			d = max(d, far)
 		case p.roundTrip > Distant:
 			d = max(d, seemsFar)
-		case p.roundTrip > Distant/2 || !p.steady():
+		case p.roundTrip > Distant/2 || !p.hasEnoughSamples():
 			d = max(d, undecided)
 		}
 	}
 	return d
 }
 
-// extent returns the largest distance that any member has reported, and that member. A member without a report counts as undecided.
-func (n *Node) extent() (distance, NodeID) {
+// largestDistance returns the largest distance that any member has reported, and that member. A member without a report counts as
+// undecided.
+func (n *Node) largestDistance() (distance, NodeID) {
 	largest, by := n.distance(), n.cfg.ID
 	n.links.mu.Lock()
 	defer n.links.mu.Unlock()
@@ -108,11 +109,11 @@ func (n *Node) timers() Timers {
 func (n *Node) connectTime() time.Duration { return min(4*n.timers().Heartbeat, handshakeTimeout) }
 
 // answerTime bounds the wait for an answer that a node gives at once, such as a grant or a fence. It is less than twice
-// Node.patience, so that a lost message costs one renewal and not the lease.
-func (n *Node) answerTime() time.Duration { return n.patience() * 3 / 2 }
+// Node.eighthOfLease, so that a lost message costs one renewal and not the lease.
+func (n *Node) answerTime() time.Duration { return n.eighthOfLease() * 3 / 2 }
 
-// patience returns an eighth of the lease length that goes with the present timers.
-func (n *Node) patience() time.Duration {
+// eighthOfLease returns an eighth of the lease length that goes with the present timers.
+func (n *Node) eighthOfLease() time.Duration {
 	if n.AcrossSites() {
 		return n.cfg.Lease.Of(lease.Long) / 8
 	}
@@ -142,13 +143,13 @@ func (n *Node) raftTimers() Timers {
 func (n *Node) fitTimers() error {
 	n.fitting.Lock()
 	defer n.fitting.Unlock()
-	extent, _ := n.extent()
+	extent, _ := n.largestDistance()
 	length, _ := n.cfg.LeaseLength()
 	distant := extent >= seemsFar || length == lease.Long
 	// If the state cannot record a length, the lease stays short. A short lease does not outlast a failover with the longer timers, so they
 	// are used only where the short timers cannot work.
 	if length == lease.Unrecorded {
-		distant = n.links.longest() > remote
+		distant = n.links.longestKnownRoundTrip() > remoteRoundTrip
 	}
 	if n.distant.Swap(distant) != distant && n.cfg.Timers == (Timers{}) {
 		n.log.Info("raft's timers follow the round trips", "across_sites", distant, "heartbeat", n.timers().Heartbeat)
@@ -158,7 +159,7 @@ func (n *Node) fitTimers() error {
 		return err
 	}
 	want := n.raftTimers()
-	if n.electionTimer.restarts(want.Election, n.timers().Election, n.term()) {
+	if n.electionTimer.needsRestart(want.Election, n.timers().Election, n.term()) {
 		// Raft restarts a running election timer only when Heartbeat falls.
 		above := want.Heartbeat + time.Nanosecond
 		if err := reloadTimers(r, above, max(above, want.Election)); err != nil {

@@ -45,7 +45,7 @@ func (n *Node) transferTo(ctx context.Context, to NodeID) error {
 		// A write that is under way may still extend the log. The wait for such writes is bounded, because a stuck state machine never
 		// answers them, and must not prevent the transfer.
 		if n.transfer.writes.Load() == 0 || time.Since(began) > limit/2 {
-			successor = n.successor(to, term, r.LastIndex())
+			successor = n.chooseSuccessor(to, term, r.LastIndex())
 		}
 		switch {
 		case n.deposed(term):
@@ -80,13 +80,13 @@ func (n *Node) transferTo(ctx context.Context, to NodeID) error {
 // transport is the fallback for a successor that answers no probes, or whose release lacks the method (0.5 and earlier).
 func (n *Node) askToTakeOver(ctx context.Context, successor raft.Server, term uint64) error {
 	id := nodeOf(successor.ID)
-	if _, answers := n.reports()[id]; answers {
+	if _, answers := n.freshReports()[id]; answers {
 		_, err := ask[nothing](ctx, n, n.links.probes, id, methodTakeOver, term)
 		if !errors.Is(err, ErrUnreachable) || ctx.Err() != nil {
 			return err
 		}
 	}
-	request := &raft.TimeoutNowRequest{RPCHeader: n.header()}
+	request := &raft.TimeoutNowRequest{RPCHeader: n.rpcHeader()}
 	return n.transport.Load().TimeoutNow(successor.ID, successor.Address, request, new(raft.TimeoutNowResponse))
 }
 
@@ -103,10 +103,10 @@ func (s *peerServer) takeOver(ctx context.Context, term *uint64) (*answer[nothin
 	return answered(ctx, nothing{}, ctx.Err())
 }
 
-// successor returns a voter that has answered recently and has the log up to index last, or the zero value if there is no such voter. If a
-// name is given, only that voter is considered. The fittest voter is preferred. Equally fit voters take turns, so that two leaders do not
-// hand over to each other without end.
-func (n *Node) successor(name NodeID, term, last uint64) raft.Server {
+// chooseSuccessor returns a voter that has answered recently and has the log up to index last, or the zero value if there is no such voter.
+// If a name is given, only that voter is considered. The fittest voter is preferred. Equally fit voters take turns, so that two leaders do
+// not hand over to each other without end.
+func (n *Node) chooseSuccessor(name NodeID, term, last uint64) raft.Server {
 	servers := n.servers()
 	after := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == n.self }) + 1
 	servers, fitness := slices.Concat(servers[after:], servers[:after]), n.MemberFitness()

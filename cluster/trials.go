@@ -41,8 +41,8 @@ type trials struct {
 
 func (t *trials) impaired() bool { return t.failed >= impairedRounds }
 
-// keep replaces the kept connection.
-func (t *trials) keep(conn *pool) {
+// replaceKept replaces the kept connection.
+func (t *trials) replaceKept(conn *pool) {
 	if t.kept != nil {
 		t.kept.close()
 	}
@@ -51,14 +51,14 @@ func (t *trials) keep(conn *pool) {
 
 // startTrials begins a round of trials on a link if a round is due. A silent link needs no trials.
 func (l *links) startTrials(ctx context.Context, p *peerLink, running *sync.WaitGroup) {
-	silence := l.node.silence()
+	silence := l.node.silenceLimit()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	t, period := &p.trials, trialPeriod
 	if t.failed > 0 && !t.impaired() {
 		period /= 2
 	}
-	if p.reported.IsZero() || p.quiet() > silence || time.Since(t.began) < period {
+	if p.reported.IsZero() || p.quietFor() > silence || time.Since(t.began) < period {
 		return
 	}
 	t.began, t.failed, t.stalled = time.Now(), t.failed+1, t.stalled+1
@@ -93,7 +93,7 @@ func (l *links) tryNew(ctx context.Context, p *peerLink, addr string) {
 		}
 		return dialTLS(ctx, n.cfg.Network.Dial, addr, n.identity.client(protoNode, to.ID))
 	})
-	passed := l.try(ctx, p, conn, jumboBytes)
+	passed := l.runTrial(ctx, p, conn, jumboBytes)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !passed || l.peers[nodeOf(p.server.ID)] != p {
@@ -101,12 +101,12 @@ func (l *links) tryNew(ctx context.Context, p *peerLink, addr string) {
 		return
 	}
 	t := &p.trials
-	t.keep(conn)
+	t.replaceKept(conn)
 	t.opened, t.failed, t.stalled, t.relay = time.Now(), 0, 0, ""
 }
 
 func (l *links) tryKept(ctx context.Context, p *peerLink, conn *pool, size int) {
-	passed := l.try(ctx, p, conn, size)
+	passed := l.runTrial(ctx, p, conn, size)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch t := &p.trials; {
@@ -115,7 +115,7 @@ func (l *links) tryKept(ctx context.Context, p *peerLink, conn *pool, size int) 
 	case passed:
 		t.failed, t.stalled = 0, 0
 	case t.kept == conn:
-		t.keep(nil) // gRPC would go on dialing
+		t.replaceKept(nil) // gRPC would go on dialing
 		t.opened = time.Time{}
 	}
 }
@@ -127,7 +127,7 @@ func (l *links) tryRelay(ctx context.Context, p *peerLink, via NodeID) {
 		return l.node.dialThrough(ctx, newRoute(via), protoNode, to)
 	})
 	defer conn.close()
-	passed := l.try(ctx, p, conn, jumboBytes)
+	passed := l.runTrial(ctx, p, conn, jumboBytes)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if passed && p.trials.failed >= relayRounds {
@@ -139,8 +139,8 @@ func trialConn(dial func(context.Context, raft.Server) (net.Conn, error)) *pool 
 	return newPool(dial, func() time.Duration { return handshakeTimeout })
 }
 
-// try reports whether a member answers a trial. A refusal is an answer too: release 0.4 does not know the method.
-func (l *links) try(ctx context.Context, p *peerLink, from *pool, size int) bool {
+// runTrial reports whether a member answers a trial. A refusal is an answer too: release 0.4 does not know the method.
+func (l *links) runTrial(ctx context.Context, p *peerLink, from *pool, size int) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*handshakeTimeout)
 	defer cancel()
 	to, err := l.node.members.locate(nodeOf(p.server.ID))
@@ -162,8 +162,8 @@ func (*peerServer) trial(ctx context.Context, padding *[]byte) (*answer[[]byte],
 	return answered(ctx, *padding, nil)
 }
 
-// doubt makes the next round of trials open a new connection to a member. It is called when a dial has failed.
-func (l *links) doubt(id NodeID) {
+// scheduleNewConnTrial makes the next round of trials open a new connection to a member. It is called when a dial has failed.
+func (l *links) scheduleNewConnTrial(id NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if p := l.peers[id]; p != nil {
@@ -183,7 +183,7 @@ func (l *links) endTrials() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, p := range l.peers {
-		p.trials.keep(nil)
+		p.trials.replaceKept(nil)
 	}
 }
 
@@ -191,12 +191,12 @@ func (l *links) endTrials() {
 // node. Such a node must not lead: its heartbeats would arrive and prevent an election, but its entries would not arrive. The verdict takes
 // two rounds longer than the switch to a relay, so that the other members' reports can show whether they share the fault.
 func (l *links) isSidelined() bool {
-	silence, voters := l.node.silence(), l.node.Voters()
+	silence, voters := l.node.silenceLimit(), l.node.Voters()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	replaceable := false
 	for id, p := range l.peers {
-		if p.quiet() <= silence && p.trials.stalled < impairedRounds+2 {
+		if p.quietFor() <= silence && p.trials.stalled < impairedRounds+2 {
 			return false
 		}
 		votes := 1
@@ -205,7 +205,7 @@ func (l *links) isSidelined() bool {
 				votes++
 			}
 		}
-		replaceable = replaceable || p.fresh(silence) && slices.Contains(voters, id) && votes > len(voters)/2
+		replaceable = replaceable || p.hasFreshReport(silence) && slices.Contains(voters, id) && votes > len(voters)/2
 	}
 	return replaceable
 }

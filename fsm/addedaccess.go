@@ -35,5 +35,5 @@ func (s *State) AddsAccess(e Event) bool {
 	if e.Action.Deed().Has(addsNoAccess) {
 		return false
 	}
-	return e.outlivesNodes() && !e.Action.Deed().Has(Restricts|Rescues) && !e.onlyTightens()
+	return e.survivesNewEpoch() && !e.Action.Deed().Has(Restricts|Rescues) && !e.onlyTightens()
 }

@@ -54,7 +54,7 @@ func (c ChangeAddressList) Loosens() bool { return c.Remove == c.Kind.Deny }
 func (c ChangeAddressList) urgent() bool { return !c.Loosens() && !c.Delete }
 
 // openList validates a command's arguments, and returns a copy of the named list, or a new list if none has that name.
-func (x *execution) openList(name string, kind ListKind, addresses []string, most int) (AddressList, error) {
+func (x *execution) openList(name string, kind ListKind, addresses []string, maxAddresses int) (AddressList, error) {
 	l := cmp.Or(x.state.AddressLists().Get(name), &AddressList{Name: name, Kind: kind, Created: x.index})
 	switch {
 	case ValidKeyName(name) != nil:
@@ -63,16 +63,16 @@ func (x *execution) openList(name string, kind ListKind, addresses []string, mos
 		return *l, invalid("there are no wallets for %q", clip(string(kind.Chain)))
 	case l.Kind != kind:
 		return *l, refuse(CodeConflict, "%s is %s, and cannot become %s", name, l.Kind, kind)
-	case len(addresses) > most || slices.ContainsFunc(addresses, func(a string) bool { return !isDestination(a) }):
-		return *l, invalid("one command takes at most %d well-formed addresses", most)
+	case len(addresses) > maxAddresses || slices.ContainsFunc(addresses, func(a string) bool { return !isDestination(a) }):
+		return *l, invalid("one command takes at most %d well-formed addresses", maxAddresses)
 	case l.Created == x.index && x.state.addressLists.Len() >= MaxAddressLists:
 		return *l, refuse(CodeLimit, "there are %d address lists, which is the limit", MaxAddressLists)
 	}
 	return *l, nil
 }
 
-// roomToList returns an error if the added addresses would exceed the limit of one list or staged change, or that of all lists.
-func (s *State) roomToList(name string, has uint32, more, moreInAll int) error {
+// checkListRoom returns an error if the added addresses would exceed the limit of one list or staged change, or that of all lists.
+func (s *State) checkListRoom(name string, has uint32, more, moreInAll int) error {
 	if n := int(has) + more; n > MaxListed {
 		return refuse(CodeLimit, "address list %s would have %d addresses; the limit is %d", name, n, MaxListed)
 	}
@@ -82,14 +82,14 @@ func (s *State) roomToList(name string, has uint32, more, moreInAll int) error {
 	return nil
 }
 
-// unlist deletes all of a list's addresses, or all of its staged addresses.
-func (s *State) unlist(name string, staged bool) {
+// deleteAddresses deletes all of a list's addresses, or all of its staged addresses.
+func (s *State) deleteAddresses(name string, staged bool) {
 	for _, address := range slices.Collect(s.AddressLists().Addresses(name, staged, "")) {
 		s.listed.Delete(listPrefix(name, staged) + address)
 	}
 }
 
-func (s *State) enlist(name string, staged bool, address string) {
+func (s *State) addAddress(name string, staged bool, address string) {
 	id := listPrefix(name, staged) + address
 	s.listed.Set(id, &listed{id})
 }
@@ -112,15 +112,15 @@ func (c StageAddresses) apply(x *execution) error {
 	} else {
 		discarded, l.Staged = int(l.Staged), 0
 	}
-	if err := s.roomToList(c.Name, l.Staged, len(fresh), len(fresh)-discarded); err != nil {
+	if err := s.checkListRoom(c.Name, l.Staged, len(fresh), len(fresh)-discarded); err != nil {
 		return err
 	}
 	if discarded > 0 {
-		s.unlist(c.Name, true)
-		c.outdate(x)
+		s.deleteAddresses(c.Name, true)
+		c.outdateRequests(x)
 	}
 	for _, address := range fresh {
-		s.enlist(c.Name, true, address)
+		s.addAddress(c.Name, true, address)
 	}
 	if c.Stage != l.Stage {
 		x.emit(Event{Subject: listSubject(c.Name), To: "staging"})
@@ -130,8 +130,8 @@ func (c StageAddresses) apply(x *execution) error {
 	return nil
 }
 
-// outdate closes the requests for the staged change that was discarded, because their approvers could no longer review it.
-func (c StageAddresses) outdate(x *execution) {
+// outdateRequests closes the requests for the staged change that was discarded, because their approvers could no longer review it.
+func (c StageAddresses) outdateRequests(x *execution) {
 	for _, r := range x.state.Approvals().Requests() {
 		asked, _ := DecodeCommand(r.Command) // the state machine has encoded it
 		if change, is := asked.(ChangeAddressList); is && change.Name == c.Name && change.Count > 0 && r.Open(x.state.now) {
@@ -153,12 +153,12 @@ func (c ChangeAddressList) apply(x *execution) error {
 	if c.Delete {
 		return c.delete(x, users)
 	}
-	changed, err := c.changed(s, &l)
+	changed, err := c.changedAddresses(s, &l)
 	if err != nil {
 		return err
 	}
 	if c.Loosens() && len(changed) > 0 {
-		if err := c.demand(x, users); err != nil {
+		if err := c.demandApprovals(x, users); err != nil {
 			return err
 		}
 	}
@@ -169,7 +169,7 @@ func (c ChangeAddressList) apply(x *execution) error {
 		return err
 	}
 	from := fmt.Sprintf("%d addresses", l.Count)
-	detail := c.change(x, &l, changed)
+	detail := c.storeChange(x, &l, changed)
 	if !c.Loosens() && len(changed) > 0 {
 		for _, w := range users {
 			next := *w
@@ -181,9 +181,9 @@ func (c ChangeAddressList) apply(x *execution) error {
 	return nil
 }
 
-// changed returns the addresses that the command really adds or removes. It refuses a staged change that does not match, and a list
-// that would grow too large.
-func (c ChangeAddressList) changed(s *State, l *AddressList) ([]string, error) {
+// changedAddresses returns the addresses that the command really adds or removes. It refuses a staged change that does not match, and a
+// list that would grow too large.
+func (c ChangeAddressList) changedAddresses(s *State, l *AddressList) ([]string, error) {
 	ls, all := s.AddressLists(), slices.Compact(slices.Sorted(slices.Values(c.Addresses)))
 	if c.Count > 0 {
 		switch {
@@ -198,11 +198,11 @@ func (c ChangeAddressList) changed(s *State, l *AddressList) ([]string, error) {
 	if c.Remove {
 		return all, nil
 	}
-	return all, s.roomToList(c.Name, l.Count, len(all), len(all)-int(c.Count))
+	return all, s.checkListRoom(c.Name, l.Count, len(all), len(all)-int(c.Count))
 }
 
-// demand asks for the approvals that loosening the rules of each wallet would need.
-func (c ChangeAddressList) demand(x *execution, users []*Wallet) (err error) {
+// demandApprovals asks for the approvals that loosening the rules of each wallet would need.
+func (c ChangeAddressList) demandApprovals(x *execution, users []*Wallet) (err error) {
 	const shown = 8
 	var names []KeyName
 	for _, w := range users[:min(len(users), shown)] {
@@ -218,20 +218,20 @@ func (c ChangeAddressList) demand(x *execution, users []*Wallet) (err error) {
 	}
 	for _, w := range users {
 		class := x.state.KeyRecord(w.Key).Class
-		err = cmp.Or(err, x.need(why, x.state.Wallets().approval(w.Rules.Approvers)), x.demand(class, ActionOf(SetWalletRules{})))
+		err = cmp.Or(err, x.need(why, x.state.Wallets().approvalRule(w.Rules.Approvers)), x.demand(class, ActionOf(SetWalletRules{})))
 	}
 	return err
 }
 
-// change adds or removes the addresses, stores the list, and returns the detail of the event. Only the event of a tightening carries
+// storeChange adds or removes the addresses, stores the list, and returns the detail of the event. Only the event of a tightening carries
 // its command, so the detail of a loosening names the addresses, or their hash.
-func (c ChangeAddressList) change(x *execution, l *AddressList, addresses []string) (detail string) {
+func (c ChangeAddressList) storeChange(x *execution, l *AddressList, addresses []string) (detail string) {
 	s := x.state
 	for _, address := range addresses {
 		if c.Remove {
 			s.listed.Delete(listPrefix(c.Name, false) + address)
 		} else {
-			s.enlist(c.Name, false, address)
+			s.addAddress(c.Name, false, address)
 		}
 	}
 	n := uint32(len(addresses))
@@ -241,7 +241,7 @@ func (c ChangeAddressList) change(x *execution, l *AddressList, addresses []stri
 		l.Count, detail = l.Count+n, fmt.Sprintf("added=%d", n)
 	}
 	if c.Count > 0 {
-		s.unlist(c.Name, true)
+		s.deleteAddresses(c.Name, true)
 		l.Stage, l.Staged, detail = "", 0, detail+fmt.Sprintf(" staged=sha256:%x", c.Staged)
 	} else if c.Loosens() && n > 0 {
 		detail += " addresses=" + joined(addresses)
@@ -264,8 +264,8 @@ func (c ChangeAddressList) delete(x *execution, users []*Wallet) error {
 	if err := x.restrictAll(); err != nil {
 		return err
 	}
-	x.state.unlist(c.Name, false)
-	x.state.unlist(c.Name, true)
+	x.state.deleteAddresses(c.Name, false)
+	x.state.deleteAddresses(c.Name, true)
 	x.state.addressLists.Delete(c.Name)
 	x.emit(Event{Subject: listSubject(c.Name), To: "deleted", Reason: c.Reason})
 	return nil

@@ -104,8 +104,8 @@ func (ls AddressLists) has(name, address string) bool {
 	return has
 }
 
-// firstWith returns the name of the first of the lists that contains the address, or "".
-func (ls AddressLists) firstWith(names []string, address string) string {
+// firstContaining returns the name of the first of the lists that contains the address, or "".
+func (ls AddressLists) firstContaining(names []string, address string) string {
 	if i := slices.IndexFunc(names, func(name string) bool { return ls.has(name, address) }); i >= 0 {
 		return names[i]
 	}
@@ -143,8 +143,8 @@ func checkListNames(field string, names []string) error {
 	return nil
 }
 
-// fit refuses rules that name a list which does not exist, or which is of another kind, chain or network.
-func (ls AddressLists) fit(r *WalletRules, a Account) error {
+// checkNamedLists refuses rules that name a list which does not exist, or which is of another kind, chain or network.
+func (ls AddressLists) checkNamedLists(r *WalletRules, a Account) error {
 	for i, name := range slices.Concat(r.DenyLists, r.allowLists()) {
 		switch l, want := ls.Get(name), (ListKind{Deny: i < len(r.DenyLists), Chain: a.Chain, Network: a.Network}); {
 		case l == nil:
@@ -156,9 +156,9 @@ func (ls AddressLists) fit(r *WalletRules, a Account) error {
 	return nil
 }
 
-// unguarded returns the lists that the new rules name and the old rules do not. The wallet's approvers have had no say in the
+// newlyNamedLists returns the lists that the new rules name and the old rules do not. The wallet's approvers have had no say in the
 // contents of these lists so far.
-func (ls AddressLists) unguarded(r, was *WalletRules) (all []*AddressList) {
+func (ls AddressLists) newlyNamedLists(r, was *WalletRules) (all []*AddressList) {
 	before := slices.Concat(was.DenyLists, was.allowLists())
 	for _, name := range slices.Concat(r.DenyLists, r.allowLists()) {
 		if l := ls.Get(name); l != nil && !slices.Contains(before, name) && !slices.Contains(all, l) {
@@ -168,15 +168,15 @@ func (ls AddressLists) unguarded(r, was *WalletRules) (all []*AddressList) {
 	return all
 }
 
-// byDenyLists refuses a transfer that pays a denied address, gives it an allowance or calls it. An allowance for a denied address can
+// checkDenyLists refuses a transfer that pays a denied address, gives it an allowance or calls it. An allowance for a denied address can
 // still be revoked.
-func (d *decision) byDenyLists() error {
+func (d *decision) checkDenyLists() error {
 	if len(d.wallet.Rules.DenyLists) == 0 {
 		return nil
 	}
 	t := &d.Transfer
 	for _, p := range slices.Concat(t.Payments, t.Inner, []Payment{{To: t.Contract}}) {
-		if list := d.state.AddressLists().firstWith(d.wallet.Rules.DenyLists, p.To); list != "" && !p.revokes() {
+		if list := d.state.AddressLists().firstContaining(d.wallet.Rules.DenyLists, p.To); list != "" && !p.revokes() {
 			return d.forbid("%s is on the deny list %s", p.To, list)
 		}
 	}

@@ -22,10 +22,10 @@ func (k *Key) hasImportedSecret() bool {
 	return !k.PublicOnly && slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.Imported && v.State < StateDestroying })
 }
 
-// refusesOrigin returns why a hardware-only class cannot have a version that the cluster's hardware did not generate, or "" if it
+// whyOriginRefused returns why a hardware-only class cannot have a version that the cluster's hardware did not generate, or "" if it
 // can. No field records that the custodians admitted a key. Every way into such a class passes admitImported, except making the key's
 // own class hardware-only, and this function refuses that.
-func (c Class) refusesOrigin(s *State, k *Key, v *KeyVersion) string {
+func (c Class) whyOriginRefused(s *State, k *Key, v *KeyVersion) string {
 	switch {
 	case !v.Imported || s.FeatureLevel() < admissionLevel:
 		return "its material was generated in an HSM token without a hardware boundary"

@@ -27,8 +27,8 @@ func importInto(name, class string) fsm.ImportKey {
 	return fsm.ImportKey{Key: key, ImportKey: "n1/" + uuid("import key")}
 }
 
-// vouchedFor executes a command that needs two custodians, and no fewer.
-func (s *stage) vouchedFor(c fsm.Command) {
+// wantNeedsCustodians executes a command that needs two custodians, and no fewer.
+func (s *stage) wantNeedsCustodians(c fsm.Command) {
 	s.t.Helper()
 	id := s.asks(c)
 	if why := s.m.State().Approvals().Request(id).Why; !strings.Contains(why, "made outside the cluster") {
@@ -50,14 +50,14 @@ func TestCustodiansAdmitAnImportedKeyToAHardwareOnlyClass(t *testing.T) {
 
 	s.must(fsm.RaiseFeatureLevel{Level: 3, Nodes: s.levels(3)})
 	root := importInto("root", fsm.ClassPublicTrust)
-	s.vouchedFor(root)
+	s.wantNeedsCustodians(root)
 	if v := s.key("root").Versions[0]; !v.Imported || !v.MadeInSoftware || v.MadeBy != "" {
 		t.Errorf("the origin is lost: %+v", v)
 	}
-	s.vouchedFor(move)
-	s.vouchedFor(fsm.SetKeyClass{Name: "old", Class: fsm.ClassPublicTrust, Reason: "it is a root"})
+	s.wantNeedsCustodians(move)
+	s.wantNeedsCustodians(fsm.SetKeyClass{Name: "old", Class: fsm.ClassPublicTrust, Reason: "it is a root"})
 	next := fsm.RotateKey{Name: "root", ID: root.Key.ID, Version: 2, Material: importInto("next", "").Key.Material}
-	s.vouchedFor(fsm.ImportVersion{Next: next, ImportKey: root.ImportKey})
+	s.wantNeedsCustodians(fsm.ImportVersion{Next: next, ImportKey: root.ImportKey})
 	s.turnsDown(importInto("soft", fsm.ClassCritical).Key, fsm.CodeUnsupported, "without a hardware boundary")
 }
 
@@ -75,7 +75,7 @@ func TestAClassDoesNotBecomeHardwareOnlyAroundAnImportedKey(t *testing.T) {
 	}
 	s.must(importInto("a", "plain"))
 	s.turnsDown(change("plain", func(c *fsm.Class) { c.HardwareOnly = true }), fsm.CodeConflict, "conclave key set-class")
-	s.vouchedFor(importInto("b", "strict"))
+	s.wantNeedsCustodians(importInto("b", "strict"))
 	s.must(change("strict", func(c *fsm.Class) { c.Description = "its imported keys stay" }))
 }
 

@@ -6,7 +6,7 @@ import "testing"
 func TestEveryRestrictingCommandHasAReplay(t *testing.T) {
 	logged := map[EntryType]bool{} // one type of command can be several actions
 	for d := range Deeds() {
-		logged[d.number] = logged[d.number] || d.Has(Restricts) || d.Has(Replaces) || (Event{Action: d.Action}).toReplay() != nil
+		logged[d.number] = logged[d.number] || d.Has(Restricts) || d.Has(Replaces) || (Event{Action: d.Action}).commandToReplay() != nil
 	}
 	for number, d := range byNumber {
 		switch _, has := d.command.(replayer); {

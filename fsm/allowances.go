@@ -44,11 +44,13 @@ type Allowance struct {
 func (a *Allowance) Expired(now Time) bool { return !a.Expires.IsZero() && a.Expires.Before(now) }
 
 func (a *Allowance) id() string {
-	return inWallet(a.Wallet, formatUint(a.ChainID)+" "+a.Owner+" "+a.Token+" "+a.Spender)
+	return walletRecordID(a.Wallet, formatUint(a.ChainID)+" "+a.Owner+" "+a.Token+" "+a.Spender)
 }
 
 // Allowances returns a wallet's open allowances.
-func (ws Wallets) Allowances(name KeyName) []*Allowance { return ofWallet(ws.state.allowances, name) }
+func (ws Wallets) Allowances(name KeyName) []*Allowance {
+	return recordsOfWallet(ws.state.allowances, name)
+}
 
 // InUnits returns the allowance's amount in the unit that the wallet's rules give its token.
 func (a *Allowance) InUnits(w *Wallet) (amount Decimal, symbol string) {
@@ -56,9 +58,9 @@ func (a *Allowance) InUnits(w *Wallet) (amount Decimal, symbol string) {
 	return decimalOf(a.Amount.Int(), asset.Decimals), asset.Symbol
 }
 
-// allowance returns the stored allowance that a payment of the transfer changes. If none is stored, it returns an empty allowance and
+// findAllowance returns the stored allowance that a payment of the transfer changes. If none is stored, it returns an empty allowance and
 // false.
-func (c *SignTransfer) allowance(s *State, p Payment) (_ *Allowance, open bool) {
+func (c *SignTransfer) findAllowance(s *State, p Payment) (_ *Allowance, open bool) {
 	a := &Allowance{Wallet: c.Name, ChainID: c.Transfer.ChainID, Owner: c.Transfer.From, Token: p.Token, Spender: p.To}
 	if stored, has := s.allowances.Get(a.id()); has {
 		return stored, true
@@ -73,7 +75,7 @@ func (d *decision) allowancesOverLimit() int {
 		if p.Allowance == NoAllowance || p.revokes() {
 			continue
 		}
-		if _, open := d.allowance(d.state, p); !open {
+		if _, open := d.findAllowance(d.state, p); !open {
 			opened++
 		}
 	}
@@ -98,15 +100,15 @@ func (s *State) lapsedAllowances(c *SignTransfer, n int) (all []*Allowance) {
 func (c *SignTransfer) changeAllowances(s *State) {
 	for _, p := range c.Transfer.Payments {
 		if p.Allowance != NoAllowance {
-			c.allow(s, p)
+			c.recordAllowance(s, p)
 		} else if owner := c.Transfer.Owner(); owner != "" && s.FeatureLevel() >= WayOutLevel {
-			c.sweep(s, owner, p)
+			c.sweepAllowance(s, owner, p)
 		}
 	}
 }
 
-// sweep subtracts a payment from the allowance that one of the wallet's addresses has given to the sender.
-func (c *SignTransfer) sweep(s *State, owner string, p Payment) {
+// sweepAllowance subtracts a payment from the allowance that one of the wallet's addresses has given to the sender.
+func (c *SignTransfer) sweepAllowance(s *State, owner string, p Payment) {
 	a := Allowance{Wallet: c.Name, ChainID: c.Transfer.ChainID, Owner: owner, Token: p.Token, Spender: c.Transfer.From}
 	was, open := s.allowances.Get(a.id())
 	if !open {
@@ -122,10 +124,10 @@ func (c *SignTransfer) sweep(s *State, owner string, p Payment) {
 	s.allowances.Set(a.id(), &a)
 }
 
-// allow records a payment's allowance. The chain orders transactions by their nonces, and not by when they were signed, so only a later
-// nonce lowers an allowance.
-func (c *SignTransfer) allow(s *State, p Payment) {
-	was, open := c.allowance(s, p)
+// recordAllowance records a payment's allowance. The chain orders transactions by their nonces, and not by when they were signed, so only a
+// later nonce lowers an allowance.
+func (c *SignTransfer) recordAllowance(s *State, p Payment) {
+	was, open := c.findAllowance(s, p)
 	next := *was
 	switch {
 	case p.Allowance == AddsAllowance && p.Amount != "":
@@ -146,16 +148,16 @@ func (c *SignTransfer) allow(s *State, p Payment) {
 	}
 	if next.Amount != "" {
 		s.allowances.Set(next.id(), &next)
-		s.windows.add(inWallet(next.Wallet, allowanceCount), big.NewInt(1))
+		s.windows.add(walletRecordID(next.Wallet, allowanceCount), big.NewInt(1))
 	}
 }
 
 func (a *Allowance) remove(s *State) {
 	s.allowances.Delete(a.id())
-	s.windows.add(inWallet(a.Wallet, allowanceCount), big.NewInt(-1))
+	s.windows.add(walletRecordID(a.Wallet, allowanceCount), big.NewInt(-1))
 }
 
 func (s *restoration) restoreAllowance(a *Allowance) error {
-	s.state.windows.add(inWallet(a.Wallet, allowanceCount), big.NewInt(1))
+	s.state.windows.add(walletRecordID(a.Wallet, allowanceCount), big.NewInt(1))
 	return nil
 }

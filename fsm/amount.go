@@ -46,10 +46,10 @@ func isDigits(s string) bool {
 
 // check refuses a text that is not an exact amount of an asset with the given number of decimals. Amounts are never rounded.
 func (d Decimal) check(what string, decimals uint32) error {
-	whole, fraction, pointed := strings.Cut(string(d), ".")
+	whole, fraction, hasPoint := strings.Cut(string(d), ".")
 	switch {
 	case d == "":
-	case len(d) > maxDigits || !isDigits(whole) || pointed && !isDigits(fraction):
+	case len(d) > maxDigits || !isDigits(whole) || hasPoint && !isDigits(fraction):
 		return invalid("%s: %q is not an amount; write digits with an optional decimal point, such as 0.02", what, clip(string(d)))
 	case len(strings.TrimRight(fraction, "0")) > int(decimals):
 		return invalid("%s: %s has more than the %d decimals of its asset", what, d, decimals)
@@ -68,13 +68,13 @@ func (d Decimal) exceededBy(n *big.Int, decimals uint32) bool {
 	return d != "" && n.Cmp(d.units(decimals)) > 0
 }
 
-// within reports whether the limit d is at least as strict as the other limit.
-func (d Decimal) within(other Decimal, decimals uint32) bool {
+// atLeastAsStrictAs reports whether the limit d is at least as strict as the other limit.
+func (d Decimal) atLeastAsStrictAs(other Decimal, decimals uint32) bool {
 	return other == "" || d != "" && !other.exceededBy(d.units(decimals), decimals)
 }
 
-// left returns what remains of the limit d after n is spent, or "" if d sets no limit.
-func (d Decimal) left(n *big.Int, decimals uint32) Decimal {
+// remainingAfter returns what remains of the limit d after n is spent, or "" if d sets no limit.
+func (d Decimal) remainingAfter(n *big.Int, decimals uint32) Decimal {
 	switch {
 	case d == "":
 		return ""

@@ -146,7 +146,7 @@ func (as Approvals) naming(group string) []Approval {
 	for _, c := range as.state.classes.Values() {
 		all = append(all, c.Approvals...)
 	}
-	all = append(all, as.state.Wallets().approvals()...)
+	all = append(all, as.state.Wallets().approvalRules()...)
 	return slices.DeleteFunc(all, func(a Approval) bool { return !slices.Contains(a.Groups, group) })
 }
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// retires reports whether the class destroys a version once it has been finished for long enough.
-func (k *Key) retires(c *Class, v *KeyVersion) bool {
+// isRetiredByClass reports whether the class destroys a version once it has been finished for long enough.
+func (k *Key) isRetiredByClass(c *Class, v *KeyVersion) bool {
 	inService := v.State > StatePreActive && v.State < StateDestroyScheduled
 	if !inService && (!v.DestructionInterrupted() || v.keptIn(c) != nil) {
 		return false
@@ -26,7 +26,7 @@ func (v *KeyVersion) DestructionInterrupted() bool {
 
 // AwaitsOfficer reports whether a version's destruction has no date, and only a person can set a date.
 func (s Schedule) AwaitsOfficer(k *Key, v *KeyVersion) bool {
-	return v.State == StateDestroyScheduled && v.DestroyAt.IsZero() && !k.retires(s.state.Classes().Record(k.Class), v)
+	return v.State == StateDestroyScheduled && v.DestroyAt.IsZero() && !k.isRetiredByClass(s.state.Classes().Record(k.Class), v)
 }
 
 // AutoDestructions returns when each finished version will be destroyed if nobody intervenes, as far as that is planned.
@@ -72,13 +72,13 @@ func (k Key) retire(x *execution, n Version) error {
 	}
 	class := x.state.Classes().Record(k.Class)
 	order := ChangeKey{Name: k.Name, Version: n, Action: ActionDeactivate, Reason: "auto_destroy of class " + class.Name, IfFinished: true}
-	if _, fits := targetOf(order, *k.VersionRecord(n)); fits {
-		order.changeAs(x, k)
+	if _, applies := targetOf(order, *k.VersionRecord(n)); applies {
+		order.changeUnderOwnAction(x, k)
 		k, _ = x.state.Key(k.Name)
 	}
 	order.Action = ActionDestroy
 	order.After = class.MinDestroyWait
-	order.changeAs(x, k)
+	order.changeUnderOwnAction(x, k)
 	return nil
 }
 
@@ -89,7 +89,7 @@ func (x *execution) restartPeriods() {
 		return
 	}
 	x.state.ledger.PeriodsSince = x.state.now
-	x.republish(x.state.now, x.state.Schedule().Publishing())
+	x.restartPublication(x.state.now, x.state.Schedule().KeysPublishingSuccessor())
 	var waiting []Due
 	x.state.Schedule().walk(lane{kind: DueDestroy}, func(d Due) bool {
 		waiting = append(waiting, d)

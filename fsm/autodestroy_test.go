@@ -190,7 +190,7 @@ func TestARestoreRepeatsNoAutomaticDestruction(t *testing.T) {
 	r, events := lost.apply(fsm.ExecuteDue{Due: lost.m.State().Schedule().Due(lost.clock, 1, func(d fsm.Due) bool {
 		return d.Kind != fsm.DueRetire
 	})[0]})
-	lost.hasStates(fsm.StateDestroyScheduled, fsm.StateActive)
+	lost.wantStates(fsm.StateDestroyScheduled, fsm.StateActive)
 	if !slices.ContainsFunc(events, func(e fsm.Event) bool { return len(e.Command) > 0 }) {
 		t.Errorf("%+v: no event tells a restore of it", r)
 	}
@@ -209,7 +209,7 @@ func TestAClassThatGainsAutoDestroyAppliesItToItsKeys(t *testing.T) {
 	s.must(fsm.RequireApproval{Rule: fsm.Approval{Operation: fsm.ActionDeactivate.Deed().Approval, Quorum: 1}})
 	s.approved(fsm.UpdateClass{Class: automatic()}, custodian("ada"))
 	s.live(21)
-	s.hasStates(fsm.StateDestroyScheduled, fsm.StateActive)
+	s.wantStates(fsm.StateDestroyScheduled, fsm.StateActive)
 }
 
 func TestAPreviewNamesTheVersionsThatALifetimeFinishes(t *testing.T) {

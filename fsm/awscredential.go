@@ -25,8 +25,8 @@ func (c CreateToken) checkAWS() error {
 	return validSize("the encrypted secret", c.Sealed, 1, maxSealedCredential)
 }
 
-// AWSEnding reports whether c is an unrevoked AWS credential that expires within the given period before or after now. A successor
-// does not change the answer, because the cluster cannot know whether Amazon has been given the successor.
-func (c Certificate) AWSEnding(now Time, within time.Duration) bool {
+// IsExpiringAWSCredential reports whether c is an unrevoked AWS credential that expires within the given period before or after now. A
+// successor does not change the answer, because the cluster cannot know whether Amazon has been given the successor.
+func (c Certificate) IsExpiringAWSCredential(now Time, within time.Duration) bool {
 	return c.Token != nil && c.Token.Terms.AWS && c.RevokedAt == 0 && c.End().Sub(now).Abs() < within
 }

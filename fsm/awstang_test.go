@@ -63,7 +63,7 @@ func TestAWSCredentialsOutliveAStolenNodeAndWarnOfTheirEnd(t *testing.T) {
 	ending := func(after time.Duration) int {
 		n := 0
 		for c := range s.m.State().Credentials() {
-			if c.AWSEnding(s.clock.Add(after), month) {
+			if c.IsExpiringAWSCredential(s.clock.Add(after), month) {
 				n++
 			}
 		}

@@ -15,16 +15,16 @@ func (x *execution) basis(needs []Approval) [32]byte {
 	if x.state.FeatureLevel() < steadyBasisLevel {
 		return hashOf(x.premises(needs, false))
 	}
-	return hashOf(spellings(x.premises(needs, true))[0])
+	return hashOf(emptyListVariants(x.premises(needs, true))[0])
 }
 
-// stands reports whether an open request still has the premises of next, which is the request that the entry would open.
-func (x *execution) stands(open, next *ChangeRequest) bool {
+// hasSamePremises reports whether an open request still has the premises of next, which is the request that the entry would open.
+func (x *execution) hasSamePremises(open, next *ChangeRequest) bool {
 	if open.Basis == next.Basis || x.state.FeatureLevel() < steadyBasisLevel {
 		return open.Basis == next.Basis
 	}
 	// The request may have been opened before the level was raised, so the older forms of its premises count too.
-	earlier := slices.Concat(spellings(x.premises(next.Needs, false)), spellings(x.premises(next.Needs, true)))
+	earlier := slices.Concat(emptyListVariants(x.premises(next.Needs, false)), emptyListVariants(x.premises(next.Needs, true)))
 	return slices.ContainsFunc(earlier, func(p premises) bool { return hashOf(p) == open.Basis })
 }
 
@@ -59,16 +59,16 @@ func (x *execution) premises(needs []Approval, steady bool) premises {
 	return append(all, x.named())
 }
 
-// spellings returns every variant of the premises in which each empty list is either nil or empty, because CBOR encodes the two
+// emptyListVariants returns every variant of the premises in which each empty list is either nil or empty, because CBOR encodes the two
 // differently. In the first variant, all empty lists are nil. The variants are few: premises have at most five lists outside structs,
 // and a struct omits an empty list.
-func spellings(p premises) []premises {
+func emptyListVariants(p premises) []premises {
 	all := []premises{nil}
 	for _, premise := range p {
 		forms := premises{premise}
 		if inner, is := premise.(premises); is {
 			forms = nil
-			for _, form := range spellings(inner) {
+			for _, form := range emptyListVariants(inner) {
 				forms = append(forms, form)
 			}
 		} else if v := reflect.ValueOf(premise); v.Kind() == reflect.Slice && v.Len() == 0 {

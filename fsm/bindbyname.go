@@ -45,15 +45,15 @@ func (a *ForeignAuthority) users(s *State) (all []*Identity) {
 	return all
 }
 
-// superseded reports whether the account will log in as another identity once its provider binds by name.
-func (a *ForeignAuthority) superseded(user *Identity) bool {
+// isSuperseded reports whether the account will log in as another identity once its provider binds by name.
+func (a *ForeignAuthority) isSuperseded(user *Identity) bool {
 	return user.Called != "" && user.ID.Name() != a.Name+"/"+user.Called
 }
 
 // checkBindByName refuses the change if it would let an account escape the provider's denial of its name, or a deny rule.
 func (a *ForeignAuthority) checkBindByName(s *State) error {
 	for _, user := range a.users(s) {
-		if !a.superseded(user) {
+		if !a.isSuperseded(user) {
 			continue
 		}
 		who, next := WhoOf(user.ID), Who(a.Name+"/"+user.Called)
@@ -61,7 +61,7 @@ func (a *ForeignAuthority) checkBindByName(s *State) error {
 		if _, staysDenied := a.DeniesAlike(user.Called); denied && !staysDenied {
 			return refuse(CodeConflict, "%s is denied, and would log in as %s: deny that name too, or undo the denial", who, next)
 		}
-		escapes := func(g *Grant) bool { return g.Deny && g.Who.reaches(s, who) && !g.Who.reaches(s, next) }
+		escapes := func(g *Grant) bool { return g.Deny && g.Who.denyAppliesTo(s, who) && !g.Who.denyAppliesTo(s, next) }
 		if denies := s.Access().ids(escapes); len(denies) > 0 {
 			return refuse(CodeConflict, "deny %s applies to %s, who would log in as %s: replace it with one for that name", denies[0], who, next)
 		}
@@ -69,8 +69,8 @@ func (a *ForeignAuthority) checkBindByName(s *State) error {
 	return nil
 }
 
-// reaches reports whether a deny rule for w applies to a provider's identity, directly or through a group of the cluster.
-func (w Who) reaches(s *State, who Who) bool {
+// denyAppliesTo reports whether a deny rule for w applies to a provider's identity, directly or through a group of the cluster.
+func (w Who) denyAppliesTo(s *State, who Who) bool {
 	if g := s.Access().Group(strings.TrimPrefix(string(w), "@")); w.IsGroup() && g != nil {
 		return slices.ContainsFunc(g.Members, func(m Member) bool { return m.Who.Alike(who) })
 	}
@@ -93,7 +93,7 @@ func (a *ForeignAuthority) bindByName(x *execution, record Identity) {
 			key := subjectKey(a.Name, strings.TrimPrefix(user.ID.Name(), a.Name+"/"))
 			s.people.Set(key, &person{key, user.ID})
 		}
-		if a.superseded(user) { // clearing Called makes the name refer to a single identity again
+		if a.isSuperseded(user) { // clearing Called makes the name refer to a single identity again
 			retired := *user
 			retired.Called = ""
 			s.identities.Set(retired.ID, &retired)

@@ -143,7 +143,7 @@ func (a Action) CountsAsInvocation() bool { return a == OpEncrypt || a == OpData
 
 // Limit is what is in force for a key: its own limit, else its class's.
 func (l Ledger) Limit(k *Key) UseLimit {
-	u := l.state.uses.limiting(k.ID)
+	u := l.state.uses.getFull(k.ID)
 	if u == nil {
 		return l.limitIn(k, UseLimit{})
 	}

@@ -198,7 +198,7 @@ func (x *execution) forgetCertificates() bool {
 	before := x.state.certificates.Len()
 	var approvers map[string]*Certificate
 	if x.state.FeatureLevel() >= reappointmentLevel {
-		approvers = x.state.Approvals().records().latest
+		approvers = x.state.Approvals().approverRecords().latest
 	}
 	for _, c := range x.state.certificates.Values() {
 		if last := approvers[c.origin()]; last != nil && last.Serial == c.Serial {

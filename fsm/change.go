@@ -71,7 +71,7 @@ func (c ChangeKey) apply(x *execution) error {
 	}
 	fit, err := fitting(k, c)
 	if err == nil && c.Action == ActionReopen {
-		fit, err = k.withinPeriod(x, fit)
+		fit, err = k.versionsWithinPeriod(x, fit)
 	}
 	err = cmp.Or(err, c.checkObject(x, k), c.checkFinished(x, &k, fit), c.checkNotKept(x, &k, fit), c.checkInUse(x, &k))
 	if err != nil {
@@ -176,7 +176,7 @@ func (c ChangeKey) change(x *execution, k Key, fit []Version) {
 			continue
 		}
 		to, _ := targetOf(c, v)
-		k.Versions[i] = c.revived(x, &k, changed(v, c, to, x.index, x.state.now))
+		k.Versions[i] = c.reactivateObject(x, &k, changed(v, c, to, x.index, x.state.now))
 		if c.meaning() == ActionDeactivate && x.state.FeatureLevel() >= deactivationMarkLevel {
 			k.Versions[i].DeactivatedByCommand = true
 		}
@@ -315,7 +315,7 @@ func (c ChangeKey) checkReason(x *execution) (ChangeKey, error) {
 // demand: what takes a right away in an emergency needs nobody's approval; what cannot be undone, or gives back, may.
 func (c ChangeKey) demand(x *execution, k Key) error {
 	c.Action = c.meaning()
-	return cmp.Or(x.demandAll(k.Class, append(x.state.Concerned(c).Also, c.Action)), c.confirmEmpty(x, k))
+	return cmp.Or(x.demandAll(k.Class, append(x.state.Concerned(c).Also, c.Action)), c.demandEmptyConfirmation(x, k))
 }
 
 // concerns: a waiting version puts a suspended key into use again. That is refused (mayActivate), unless the suspended version was reported stolen.

@@ -130,7 +130,7 @@ func (x *execution) approved() error {
 		return next.open(x, all)
 	}
 	r := all[i]
-	if !x.stands(r, next) || x.givesSignOffToNewCredential(r) {
+	if !x.hasSamePremises(r, next) || x.givesSignOffToNewCredential(r) {
 		r.end(x, RequestOutdated, "its object, or who must approve it, has changed")
 		return refuse(CodeConflict, "request %s was not executed: its object, or who must approve it, has changed since it was opened; "+
 			"repeat the command to open a new request", r.ID())
@@ -163,7 +163,7 @@ func (x *execution) request() (*ChangeRequest, error) {
 		self, _ := x.state.Approvals().recorded(x.entry.Actor, x.entry.Credential.Serial, x.entry.Credential.Key)
 		living := x.state.Approvals().Capacity(rule)
 		seated := slices.Contains(x.state.Approvals().members(rule, nil), self) // and not by his name, which an administrator can choose
-		if rule.Passkeys > 0 && (seated || x.state.Approvals().seatedByProvider(rule, x.entry.Actor)) {
+		if rule.Passkeys > 0 && (seated || x.state.Approvals().isProviderUserWithPasskey(rule, x.entry.Actor)) {
 			living = n
 		} else if seated {
 			living--
@@ -178,7 +178,7 @@ func (x *execution) request() (*ChangeRequest, error) {
 		}
 		needs[i] = Approval{Operation: rule.Operation, Quorum: roster.Threshold} // too few are left, and this command can change that
 	}
-	asked := asGiven(x.withTerms())
+	asked := withoutLogValues(x.commandWithTerms())
 	if c, ok := asked.(interface{ requested() Command }); ok {
 		asked = c.requested()
 	}
@@ -328,7 +328,7 @@ func (r *ChangeRequest) waiting(s *State) error {
 		if len(have) >= int(rule.Quorum) || len(missing) == shown {
 			continue
 		}
-		can := s.Approvals().Outstanding(r, rule)
+		can := s.Approvals().OutstandingApprovers(r, rule)
 		if s.Approvals().awaitsReappointment(rule, r.By) {
 			missing = append(missing, fmt.Sprintf("%s and has %d (too many approvers' certificates have expired, so custodians must "+
 				"reappoint them first; %s)", rule.Quota(), len(have), seeApproversExpired))
@@ -391,7 +391,7 @@ func (c DecideRequest) apply(x *execution) error {
 		r.end(x, RequestWithdrawn, c.Reason)
 		return nil
 	case c.Passkey != nil:
-		return c.withPasskey(x, r)
+		return c.decideWithPasskey(x, r)
 	case sha256.Sum256(c.Signature.Key) != shown.Key || !c.Signature.Verifies(r.message(c.Approve)):
 		return refuse(CodeDenied, "your signature is missing or does not cover this decision on request %s", r.ID())
 	}

@@ -35,7 +35,7 @@ func (c ExchangeToken) apply(x *execution) error {
 	case c.Key == (Fingerprint{}) || x.state.CertificateRecord(c.Serial()) != nil:
 		return invalid("a new token needs a new secret")
 	}
-	if err := x.roomForChild(parent.Serial); err != nil {
+	if err := x.makeRoomForChild(parent.Serial); err != nil {
 		return err
 	}
 	child, terms := parent, parent.Token.Terms
@@ -51,8 +51,8 @@ func (c ExchangeToken) apply(x *execution) error {
 	return nil
 }
 
-// roomForChild checks the limits, and then forgets the children that have expired or whose revocation is in force everywhere.
-func (x *execution) roomForChild(parent string) error {
+// makeRoomForChild checks the limits, and then forgets the children that have expired or whose revocation is in force everywhere.
+func (x *execution) makeRoomForChild(parent string) error {
 	var stale []string
 	own, all := 0, 0
 	for _, t := range x.state.certificates.Values() {

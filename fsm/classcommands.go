@@ -13,7 +13,8 @@ type CreateClass struct {
 	Class Class `cbor:"1,keyasint,omitzero"`
 }
 
-// UpdateClass replaces the controls of a custom class and so of all its keys. Lowering any of them needs approval, or a reason, see Loosens.
+// UpdateClass replaces the controls of a custom class and so of all its keys. Lowering any of them needs approval, or a reason, see
+// ReasonSufficesToLower.
 type UpdateClass struct {
 	Class    Class  `cbor:"1,keyasint,omitzero"`
 	Revision uint64 `cbor:"2,keyasint,omitempty"` // of the class as its author read it; 0: any
@@ -25,7 +26,8 @@ type DeleteClass struct {
 	Name string `cbor:"1,keyasint,omitempty"`
 }
 
-// SetKeyClass moves a key to another class. Lowering a control needs approval, or a reason, see Loosens.
+// SetKeyClass moves a key to another class. Lowering a control needs approval, or a reason, see
+// ReasonSufficesToLower.
 type SetKeyClass struct {
 	Name   KeyName `cbor:"1,keyasint,omitempty"`
 	Class  string  `cbor:"2,keyasint,omitempty"`
@@ -74,7 +76,7 @@ func (a Access) widens(from, to string) bool {
 func classSubject(name string) string { return "class/" + name }
 
 func (c CreateClass) apply(x *execution) error {
-	if err := cmp.Or(ValidClass(c.Class), x.admitsNames(c.Class.DecryptWithoutQuorumFor...)); err != nil {
+	if err := cmp.Or(ValidClass(c.Class), x.checkNamesLevel(c.Class.DecryptWithoutQuorumFor...)); err != nil {
 		return err
 	}
 	if x.state.Classes().Record(c.Class.Name) != nil {
@@ -109,7 +111,7 @@ func (c CreateClass) replay(r *restore) Taken {
 
 // apply is a restriction if it forbids anything: nodes that have not applied it go by the old controls.
 func (c UpdateClass) apply(x *execution) error {
-	if err := cmp.Or(ValidClass(c.Class), x.admitsNames(c.Class.DecryptWithoutQuorumFor...)); err != nil {
+	if err := cmp.Or(ValidClass(c.Class), x.checkNamesLevel(c.Class.DecryptWithoutQuorumFor...)); err != nil {
 		return err
 	}
 	was, err := x.changeableClass(c.Class.Name)
@@ -177,7 +179,7 @@ func (x *execution) checkClassChange(is, was Class, reason string, keys func(fun
 		return refuse(CodeConflict, "%s would be lower than in class %s, and a restore repeats only what takes rights away", strings.Join(lowered, ", "), was.Name)
 	}
 	rule := x.state.Approvals().Rule(approveLower)
-	if len(lowered) > 0 && !slices.ContainsFunc(lowered, func(control string) bool { return !Loosens(control) }) {
+	if len(lowered) > 0 && !slices.ContainsFunc(lowered, func(control string) bool { return !ReasonSufficesToLower(control) }) {
 		if rule = approvalOf(x.state.cluster.Approvals, approveLower); strings.TrimSpace(reason) == "" {
 			return invalid("%s would be lower than in class %s: give a reason, which is logged (--reason)", strings.Join(lowered, ", "), was.Name)
 		}
@@ -249,7 +251,7 @@ func (is Class) amountsTo(was Class) []Action {
 func (is Class) hastens(was Class) (all []Action) {
 	var effects ControlEffect
 	for c := range Controls() {
-		if c.tightened(is, was) {
+		if c.isTightened(is, was) {
 			effects |= c.effects
 		}
 	}
@@ -296,7 +298,7 @@ func (is Class) put(x *execution, was Class) {
 	grown := is.RotateEvery != 0 && was.RotateEvery == 0 || is.OriginatorPeriod != 0 && was.OriginatorPeriod == 0 ||
 		is.RecipientPeriod != 0 && was.RecipientPeriod == 0
 	automatic := max(is.PublishBefore, is.AutoDestroy, was.PublishBefore, was.AutoDestroy) != 0 ||
-		slices.ContainsFunc(x.state.Issuers().Renewing(), func(k *Key) bool { return k.Class == is.Name })
+		slices.ContainsFunc(x.state.Issuers().KeysWithRenewal(), func(k *Key) bool { return k.Class == is.Name })
 	if automatic { // the index has these dates with their periods added
 		x.state.Classes().keys(is.Name, func(k *Key) bool {
 			for _, e := range k.duesIn(&was) {
@@ -446,7 +448,7 @@ func (c Class) breaks(s *State, k *Key, now Time) []ClassEffect {
 			add(v.Version, "export", "its material is exportable")
 		}
 		if c.HardwareOnly && v.MadeInSoftware && !s.cluster.Dev {
-			if why := c.refusesOrigin(s, k, &v); why != "" {
+			if why := c.whyOriginRefused(s, k, &v); why != "" {
 				add(v.Version, "hardware_only", why)
 			}
 		}
@@ -496,7 +498,7 @@ func (c Class) follows(s *State, k *Key, now Time) []ClassEffect {
 		if kind == DueProcessingEnd && k.Processes() {
 			why += ", so DECRYPTION ENDS, and what this version protects becomes unreadable"
 		}
-		all = append(all, ClassEffect{Key: k.Name, Version: v, Control: kind.control(), Why: why})
+		all = append(all, ClassEffect{Key: k.Name, Version: v, Control: kind.controlName(), Why: why})
 	}
 	for _, l := range s.Schedule().comingLosses(k, &c) {
 		if l.Kind == DueProcessingEnd && !l.At.After(now) {
@@ -504,7 +506,7 @@ func (c Class) follows(s *State, k *Key, now Time) []ClassEffect {
 		}
 	}
 	planned := s.Schedule().appendDues(nil, k)
-	outlived := s.Schedule().outlivedBy(&c, k)
+	outlived := s.Schedule().usesPastLifetime(&c, k)
 	kept := func(n Version) bool {
 		return slices.ContainsFunc(outlived, func(u VersionUse) bool { return u.Version == n })
 	}
@@ -516,7 +518,7 @@ func (c Class) follows(s *State, k *Key, now Time) []ClassEffect {
 			why := "the class would schedule its destruction at " + stamp(max(at, e.at, now))
 			v := k.VersionRecord(e.version)
 			fate := s.Schedule().fate(k, &c, v, s.Schedule().step(k, &c, e.kind, e.version, e.at), now)
-			all = append(all, ClassEffect{Key: k.Name, Version: e.version, Control: e.kind.control(), Why: why, Fate: fate})
+			all = append(all, ClassEffect{Key: k.Name, Version: e.version, Control: e.kind.controlName(), Why: why, Fate: fate})
 			continue
 		}
 		if !byClass || e.kind == DueProcessingEnd || at.IsZero() || at.After(now) {

@@ -135,11 +135,11 @@ func (c Control) field() reflect.StructField {
 	return f
 }
 
-// Loosens reports whether a reason is enough to lower a control, where the cluster has no rule for lowering.
-func Loosens(control string) bool { return ControlNamed(control).lowered == withReason }
+// ReasonSufficesToLower reports whether a reason is enough to lower a control, where the cluster has no rule for lowering.
+func ReasonSufficesToLower(control string) bool { return ControlNamed(control).lowered == withReason }
 
-// control names the control that makes this kind of step due; empty if none does.
-func (k DueKind) control() string {
+// controlName names the control that makes this kind of step due; empty if none does.
+func (k DueKind) controlName() string {
 	for c := range Controls() {
 		if k != 0 && c.due == k {
 			return c.Name
@@ -163,8 +163,8 @@ type scale struct {
 // ownBounds is passed as the noun of a period to which MinPeriod and MaxPeriod do not apply.
 const ownBounds = ""
 
-// tightened reports whether a change of class brings about the control's effects.
-func (s scale) tightened(is, was Class) bool {
+// isTightened reports whether a change of class brings about the control's effects.
+func (s scale) isTightened(is, was Class) bool {
 	if s.lifetime {
 		return longer(s.period(was), s.period(is))
 	}

@@ -32,7 +32,7 @@ func TestReleasedControlsKeepTheirColumns(t *testing.T) {
 	expect("deactivates", hastens(ActionDeactivate), "originator_period recipient_period auto_destroy")
 	expect("destroys", hastens(ActionDestroy), "data_lifetime auto_destroy")
 	expect("rotates", hastens(ActionOf(RotateKey{})), "rotate_every rotate_uses publish_before")
-	expect("lowered with a reason", func(c Control) bool { return Loosens(c.Name) },
+	expect("lowered with a reason", func(c Control) bool { return ReasonSufficesToLower(c.Name) },
 		"originator_period recipient_period rotate_every rotate_uses certificate_life budget publish_before")
 	expect("level", func(c Control) bool { return c.Level() == released }, "data_lifetime auto_destroy publish_before")
 }
@@ -61,15 +61,15 @@ func TestInvalidControlsAreRefusedInTheReleasedOrder(t *testing.T) {
 
 func TestAScheduledStepBelongsToOneControl(t *testing.T) {
 	for c := range Controls() {
-		if c.due != 0 && c.due.control() != c.Name {
-			t.Errorf("%s and %s both claim the step %s", c.Name, c.due.control(), c.due)
+		if c.due != 0 && c.due.controlName() != c.Name {
+			t.Errorf("%s and %s both claim the step %s", c.Name, c.due.controlName(), c.due)
 		}
 	}
 }
 
 func TestAnUnknownControlIsTreatedCautiously(t *testing.T) {
 	c := ControlNamed("of_a_newer_release")
-	if !c.HasAny(StopsCallers) || c.HasAny(RotatesKeys) || c.IsPeriod() || Loosens(c.Name) {
+	if !c.HasAny(StopsCallers) || c.HasAny(RotatesKeys) || c.IsPeriod() || ReasonSufficesToLower(c.Name) {
 		t.Errorf("got %+v", c)
 	}
 }

@@ -35,7 +35,7 @@ type KeepTime struct {
 
 func (c KeepTime) apply(x *execution) error {
 	if !c.OutageEnded.IsZero() {
-		x.republish(min(c.OutageEnded, x.state.now), x.state.Schedule().Publishing())
+		x.restartPublication(min(c.OutageEnded, x.state.now), x.state.Schedule().KeysPublishingSuccessor())
 	}
 	return nil
 }

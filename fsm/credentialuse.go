@@ -65,12 +65,12 @@ func (s *State) RecordsUseOf(c *Certificate) bool {
 // Credentials yields the certificates and tokens, except sessions and child tokens. The records must not be modified.
 func (s *State) Credentials() iter.Seq[*Certificate] {
 	return func(yield func(*Certificate) bool) {
-		s.certificates.Scan(func(_ string, c *Certificate) bool { return c.ofLogin() || yield(c) })
+		s.certificates.Scan(func(_ string, c *Certificate) bool { return c.isFromLogin() || yield(c) })
 	}
 }
 
-// ofLogin reports whether c is a session or a child token, which its holder replaces by logging in again.
-func (c Certificate) ofLogin() bool {
+// isFromLogin reports whether c is a session or a child token, which its holder replaces by logging in again.
+func (c Certificate) isFromLogin() bool {
 	return c.Role == RoleForeign || (c.Token != nil && c.Token.Parent != "")
 }
 
@@ -85,7 +85,7 @@ func (s *State) UseID(who Actor, shown Credential) string {
 	} else if recorded {
 		id = c.Serial
 	}
-	if !s.watches(id) {
+	if !s.tracksCredential(id) {
 		return ""
 	}
 	return id
@@ -94,13 +94,13 @@ func (s *State) UseID(who Actor, shown Credential) string {
 // UseID returns the id under which the calls of the CA's clients are recorded.
 func (a *ForeignAuthority) UseID() string { return authorityPrefix + a.Name }
 
-func (s *State) watches(id string) bool {
+func (s *State) tracksCredential(id string) bool {
 	if name, is := strings.CutPrefix(id, authorityPrefix); is {
 		a := s.Foreign().Authority(name)
 		return a != nil && a.Provider == nil
 	}
 	c := s.CertificateRecord(id)
-	return c != nil && c.RevokedAt == 0 && !c.ofLogin()
+	return c != nil && c.RevokedAt == 0 && !c.isFromLogin()
 }
 
 // RecordCredentialUse is a node's report of the credentials that it was shown.
@@ -127,16 +127,16 @@ func (c RecordCredentialUse) apply(x *execution) error {
 		}
 	}
 	for _, call := range c.Calls {
-		if call.At > 0 && x.state.watches(call.ID) {
-			u := x.state.CredentialUse(call.ID).with(call.Address, min(call.At, x.state.now))
+		if call.At > 0 && x.state.tracksCredential(call.ID) {
+			u := x.state.CredentialUse(call.ID).withCall(call.Address, min(call.At, x.state.now))
 			x.state.credentialUses.Set(u.ID, &u)
 		}
 	}
 	return nil
 }
 
-// with returns u with a call added. It tolerates reports that arrive twice, or out of order.
-func (u CredentialUse) with(address string, at Time) CredentialUse {
+// withCall returns u with a call added. It tolerates reports that arrive twice, or out of order.
+func (u CredentialUse) withCall(address string, at Time) CredentialUse {
 	m := ClientMachine{Address: address, First: at, Last: at}
 	if old := u.Machine(address); !old.Last.IsZero() {
 		m.First = min(old.First, at)
@@ -152,7 +152,7 @@ func (u CredentialUse) with(address string, at Time) CredentialUse {
 
 // noteRenewal records how early a token renews itself. It is called before the token gets its new date.
 func (x *execution) noteRenewal(token Certificate) {
-	if x.state.FeatureLevel() < FinishedLevel || x.entry.Credential.Serial != token.Serial || token.ofLogin() {
+	if x.state.FeatureLevel() < FinishedLevel || x.entry.Credential.Serial != token.Serial || token.isFromLogin() {
 		return
 	}
 	u := x.state.CredentialUse(token.Serial)

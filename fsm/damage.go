@@ -37,8 +37,8 @@ func (s *State) CheckRecords() error {
 // CheckKey returns an error that wraps ErrDamaged if a key's record differs from what was stored. It is for uses that no HSM checks,
 // such as those of a public key. Damage to other records does not matter.
 func (s *State) CheckKey(name KeyName) error {
-	stored, lives := s.keys.Get(name)
-	if !lives {
+	stored, exists := s.keys.Get(name)
+	if !exists {
 		stored = s.byName.misnamed(name)
 	}
 	var f frame

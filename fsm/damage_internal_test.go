@@ -25,7 +25,7 @@ func DamageName(s *State, name KeyName) {
 	ExpectDamage(s)
 	k, _ := s.keys.Delete(name)
 	k.name = KeyName(flippedText(string(name), 0))
-	k.lent = weak.Pointer[Key]{}
+	k.lastReturned = weak.Pointer[Key]{}
 	s.keys.Set(k.name, k)
 }
 
@@ -64,7 +64,7 @@ func storedRecordsOf(s *State, number byte, b *bitPicker) {
 	case useKind:
 		s.uses.all.Scan(func(id KeyID, brief briefUse) bool {
 			if brief == (briefUse{}) {
-				b.walk(reflect.ValueOf(s.uses.limiting(id)))
+				b.walk(reflect.ValueOf(s.uses.getFull(id)))
 			} else {
 				b.walkThen(reflect.ValueOf(&brief), func() { s.uses.all.Set(id, brief) })
 			}

@@ -33,7 +33,7 @@ type Baseline struct{ positions map[recordSum]uint64 }
 func (s *State) Baseline() *Baseline {
 	b, at := &Baseline{positions: make(map[recordSum]uint64, s.keys.Len())}, uint64(0)
 	digest := newDigester()
-	s.summedRecords(&digest, func(_ byte, sum recordSum, _ func() []byte) {
+	s.visitSummedRecords(&digest, func(_ byte, sum recordSum, _ func() []byte) {
 		b.positions[sum] = at
 		at++
 	})
@@ -41,9 +41,9 @@ func (s *State) Baseline() *Baseline {
 	return b
 }
 
-// summedRecords visits the records in the order of a snapshot, and adds them to a digest. It encodes a key only if visit calls
+// visitSummedRecords visits the records in the order of a snapshot, and adds them to a digest. It encodes a key only if visit calls
 // framed, because Digest caches the hashes of keys.
-func (s *State) summedRecords(digest *digester, visit func(number byte, sum recordSum, framed func() []byte)) {
+func (s *State) visitSummedRecords(digest *digester, visit func(number byte, sum recordSum, framed func() []byte)) {
 	var f frame
 	visitEncoded := func(framed []byte) bool {
 		digest.add(framed)
@@ -85,7 +85,7 @@ func (s *State) WriteDelta(w io.Writer, since *Baseline) error {
 		kept = run{From: kept.From + kept.Count}
 	}
 	check := s.newReadBack()
-	s.summedRecords(&check.digest, func(number byte, sum recordSum, framed func() []byte) {
+	s.visitSummedRecords(&check.digest, func(number byte, sum recordSum, framed func() []byte) {
 		at, had := since.positions[sum]
 		// The backup's own check has decoded the unchanged records. Records of the small kinds are decoded again, because the changed
 		// records are checked against them.
@@ -131,7 +131,7 @@ func (s *State) ApplyDelta(r io.Reader) (*State, error) {
 			return p.into.finish()
 		}
 		if err == nil {
-			err = p.take(record)
+			err = p.applyRecord(record)
 		}
 		if err != nil {
 			return nil, release.Wrap(ErrSnapshot, fmt.Errorf("record %d of the changes: %w", n, err))
@@ -147,9 +147,9 @@ type patch struct {
 	begun    bool
 }
 
-func (p *patch) take(record []byte) error {
+func (p *patch) applyRecord(record []byte) error {
 	if record[0] != runKind {
-		return p.place(record)
+		return p.restoreRecord(record)
 	}
 	var r run
 	if unknown, err := decode(record[1:], &r); err != nil || unknown || r.From < p.position {
@@ -163,14 +163,14 @@ func (p *patch) take(record []byte) error {
 		if p.position < r.From {
 			continue
 		}
-		if err := p.place(old); err != nil {
+		if err := p.restoreRecord(old); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (p *patch) place(record []byte) error {
+func (p *patch) restoreRecord(record []byte) error {
 	first := !p.begun
 	p.begun = true
 	return p.into.restore(record[0], record[1:], first)

@@ -85,7 +85,7 @@ func (c ExecuteDue) changeKey(x *execution) error {
 		k.takeOver(x, c.Due)
 		return nil
 	case c.Kind == DueWithdraw:
-		return k.withdraw(x, c.Version)
+		return k.unpublishVersion(x, c.Version)
 	case c.Kind == DueRetire:
 		return k.retire(x, c.Version)
 	case c.Kind == DueRenew:
@@ -161,7 +161,7 @@ func (c ExecuteDue) rotate(x *execution, k Key, detail string) error {
 // afterDate returns v when a date of it has come.
 func (v KeyVersion) afterDate(kind DueKind, index uint64, now Time) KeyVersion {
 	if kind == DueActivate && v.waitsToIssue() {
-		return v.doneWaiting()
+		return v.withoutIssuingWait()
 	}
 	v = v.stillSuspended()
 	v.ChangedAt, v.ChangedIndex = now, index

@@ -28,9 +28,9 @@ func (s *State) WithLogValues(c Command) Command {
 	return c
 }
 
-// asGiven returns the command without LogValues, for a request or an event, so that approvers with an older program can still read
+// withoutLogValues returns the command without LogValues, for a request or an event, so that approvers with an older program can still read
 // it.
-func asGiven(c Command) Command {
+func withoutLogValues(c Command) Command {
 	if update, is := c.(UpdateKey); is {
 		update.LogValues = false
 		return update
@@ -41,7 +41,7 @@ func asGiven(c Command) Command {
 func editsBetween(old, k *Key) (all []Edit) {
 	text := func(field, was, now string) {
 		if was != now {
-			all = append(all, Edit{field, nonEmpty(was), nonEmpty(now)})
+			all = append(all, Edit{field, pointerUnlessEmpty(was), pointerUnlessEmpty(now)})
 		}
 	}
 	before, after := old.Meta(), k.Meta()
@@ -71,7 +71,7 @@ func editsBetween(old, k *Key) (all []Edit) {
 	return all
 }
 
-func nonEmpty(s string) *string {
+func pointerUnlessEmpty(s string) *string {
 	if s == "" {
 		return nil
 	}

@@ -447,7 +447,7 @@ func (c ReleaseKeys) check(x *execution) error {
 		}
 	}
 	if (c.Label != Label{}) {
-		if err := cmp.Or(ValidLabel(c.Label), x.admitsUsers(c.Label)); err != nil {
+		if err := cmp.Or(ValidLabel(c.Label), x.checkUsersLevel(c.Label)); err != nil {
 			return err
 		}
 	}

@@ -139,8 +139,8 @@ func (e Event) heldBy(who Actor) bool {
 	return fields.Has("name") && fields.Get("role") == string(who.Role()) && fields.Get("name") == who.Name()
 }
 
-// mount returns the settings that the event of a SetMount records.
-func (e Event) mount() Mount {
+// mountSettings returns the settings that the event of a SetMount records.
+func (e Event) mountSettings() Mount {
 	path, fields := strings.TrimPrefix(e.Subject, "mount/"), e.Fields()
 	return Mount{
 		Path: path, Folder: strings.TrimPrefix(strings.TrimSuffix("/"+path, "/transit"), "/"),
@@ -178,7 +178,7 @@ func (e Event) onlyTightens() bool {
 	case "key.budget":
 		return e.From == UseLimit{}.String()
 	case "key.mount":
-		return e.mount().Disabled
+		return e.mountSettings().Disabled
 	case "key.kmip-folder":
 		return fields.Get("unique_names") == "true"
 	case ActionSetNetworks:

@@ -34,7 +34,7 @@ func (x *execution) run() Result {
 	if !x.state.sampled {
 		x.state.requests.forget(x.state.now.Add(-RequestHorizon))
 	}
-	x.state.slide()
+	x.state.slideWindows()
 	if _, none := x.entry.Command.(Ignored); none {
 		return x.result
 	}
@@ -55,8 +55,8 @@ func (x *execution) run() Result {
 	if err != nil {
 		return refused(err, x.index)
 	}
-	x.republish(x.state.now, withheld)
-	x.followRenewals()
+	x.restartPublication(x.state.now, withheld)
+	x.updateRenewals()
 	if audit != nil {
 		audit(x)
 	}
@@ -100,7 +100,7 @@ func (x *execution) keepRestriction() (err error) {
 	if !x.deed.Has(Restricts) && !x.deed.Has(Replaces) {
 		return nil
 	}
-	if x.command, err = EncodeCommand(asGiven(x.entry.Command)); err != nil {
+	if x.command, err = EncodeCommand(withoutLogValues(x.entry.Command)); err != nil {
 		return err
 	}
 	if len(x.command) > maxRestriction {

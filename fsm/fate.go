@@ -40,7 +40,7 @@ import (
 //	a person, by name          none               any              in use
 //	a person, with override    InUseOverridden    any              never
 //
-// "In use" is State.inUse, which is false in a class without protect_in_use, and for a compromised version.
+// "In use" is State.whyInUse, which is false in a class without protect_in_use, and for a compromised version.
 //
 // A method of KeyVersion changes a copy that its caller stores. A method of Key stores the key and logs the event. Feature levels
 // below 6 have no kept versions, and their rules are in fatelevels.go. What a node sends is decided in fatereports.go and
@@ -65,15 +65,15 @@ func (v *KeyVersion) signOff(x *execution, byName bool) {
 // a restore by any release repeats it.
 func (k *Key) withdrawSignOff(x *execution, n Version, cause FateCause, caller Actor, reason string) {
 	v, _ := k.Version(n)
-	v.SignOff = v.SignOff.withdrawn(x.state.now, cause)
+	v.SignOff = v.SignOff.withdrawnCopy(x.state.now, cause)
 	v.addEvidence(x, Keep{Cause: cause, Caller: caller})
 	v.spareCancelledBelowLevel6(x, cause)
 	k.putVersion(x, v)
 	// If a person withdrew the sign-off, the event already carries their command, which has opened a barrier. For any other cause the
 	// command is built here.
 	if cause != BecauseOrdered || x.result.Barrier != x.index {
-		again := WithdrawSignOff{Name: k.Name, Version: n, Reason: reason, Cancelled: cause == BecauseCancelled}
-		x.command = must(EncodeCommand(again))
+		toRepeat := WithdrawSignOff{Name: k.Name, Version: n, Reason: reason, Cancelled: cause == BecauseCancelled}
+		x.command = must(EncodeCommand(toRepeat))
 		x.state.restriction = x.index
 	}
 	x.emit(Event{
@@ -104,7 +104,7 @@ func (v *KeyVersion) addEvidence(x *execution, evidence Keep) {
 		return
 	}
 	if v.SignedOff() {
-		v.SignOff = v.SignOff.withdrawn(x.state.now, evidence.Cause)
+		v.SignOff = v.SignOff.withdrawnCopy(x.state.now, evidence.Cause)
 	}
 	was := cmp.Or(v.Kept, new(Keep))
 	if keepRanks[evidence.Cause] > keepRanks[was.Cause] || (was.Cause == BecauseRead && evidence.Age > was.Age) {
@@ -180,7 +180,7 @@ func (k *Key) holdIfNeeded(x *execution, n Version, caller Actor) bool {
 // empty if the destruction need not be held.
 func (s Schedule) causeToHold(k *Key, v *KeyVersion, at Time) (cause FateCause, why string) {
 	// The period of protect_in_use counts back from the order, because no caller could use the version afterwards.
-	cause, why = s.state.inUse(k, v, v.ChangedAt)
+	cause, why = s.state.whyInUse(k, v, v.ChangedAt)
 	askedSinceRestore := v.DestructionInterrupted() && cause == BecauseAsked // without a hold, the class would begin the wait again
 	switch {
 	case v.DestroyAt.IsZero() && !askedSinceRestore:
@@ -202,7 +202,7 @@ func (v *KeyVersion) evidenceOfHold(cause FateCause, caller Actor) Keep {
 		return Keep{Cause: cause, Caller: caller}
 	case v.Kept != nil && v.Kept.Cause == BecauseRead: // a held version must stay kept even if the lifetime grows
 		return Keep{Cause: BecauseUsed, Caller: v.Kept.Caller}
-	case cause == BecauseUnfinished && (v.withdrawnFor(BecauseSearched) || v.withdrawnFor(BecauseWritten)):
+	case cause == BecauseUnfinished && (v.signOffWithdrawnFor(BecauseSearched) || v.signOffWithdrawnFor(BecauseWritten)):
 		return Keep{}
 	}
 	return Keep{Cause: BecauseHeld}
@@ -240,7 +240,7 @@ func (k *Key) recordWrite(x *execution, used UsedVersion) {
 	// An issuer is exempt, because its replaced versions go on signing status.
 	if written := min(used.WroteAt, x.state.now); written.After(v.WrittenAt) && k.Issues == "" {
 		v.WrittenAt = written
-		k.putQuietly(x, v)
+		k.putWithoutRevision(x, v)
 	}
 }
 
@@ -249,11 +249,11 @@ func (k *Key) withdrawIfCalled(x *execution, used UsedVersion) bool {
 	v := k.VersionRecord(used.Version)
 	// A failed search withdraws a sign-off without proving it wrong. A later call still counts against that sign-off, so that stray
 	// searches cannot hide real evidence.
-	stated := v.SignedOff() || v.withdrawnFor(BecauseSearched)
+	wasSignedOff := v.SignedOff() || v.signOffWithdrawnFor(BecauseSearched)
 	switch {
-	case stated && used.Asked:
+	case wasSignedOff && used.Asked:
 		k.withdrawSignOff(x, used.Version, BecauseAsked, used.By, "a caller with the right asked for it")
-	case stated && used.At.After(v.SignOff.At):
+	case wasSignedOff && used.At.After(v.SignOff.At):
 		k.withdrawSignOff(x, used.Version, BecauseUsed, used.By, "it was used")
 	default:
 		return false
@@ -287,7 +287,7 @@ func (k *Key) keepIfReadLate(x *execution, n Version, at Time, caller Actor) {
 		k.keep(x, n, evidence, reason)
 	case kept.Cause == BecauseRead && evidence.Age > kept.Age: // it stays kept until a lifetime covers the latest read
 		v.Kept = &Keep{Cause: BecauseRead, At: kept.At, Caller: kept.Caller, Age: evidence.Age}
-		k.putQuietly(x, v)
+		k.putWithoutRevision(x, v)
 	}
 }
 
@@ -307,13 +307,13 @@ func (k *Key) withdrawIfDoubted(x *execution, used UsedVersion) {
 func (x *execution) keepOutlived(keys func(func(*Key) bool)) {
 	var names []KeyName
 	for k := range keys {
-		if len(x.state.Schedule().outlivedBy(x.state.Classes().Record(k.Class), k)) > 0 {
+		if len(x.state.Schedule().usesPastLifetime(x.state.Classes().Record(k.Class), k)) > 0 {
 			names = append(names, k.Name)
 		}
 	}
 	for _, name := range names {
 		k, _ := x.state.Key(name)
-		for _, use := range x.state.Schedule().outlivedBy(x.state.Classes().Record(k.Class), &k) {
+		for _, use := range x.state.Schedule().usesPastLifetime(x.state.Classes().Record(k.Class), &k) {
 			k.keepIfReadLate(x, use.Version, use.LastUsed, "")
 			k.holdIfNeeded(x, use.Version, "")
 		}
@@ -373,9 +373,9 @@ func (k *Key) repeatHold(x *execution, n Version, cause FateCause, reason string
 	})
 }
 
-// putQuietly stores a version without giving the key a new revision. Otherwise a caller could make every update of the key fail,
+// putWithoutRevision stores a version without giving the key a new revision. Otherwise a caller could make every update of the key fail,
 // simply by using the key.
-func (k *Key) putQuietly(x *execution, v KeyVersion) {
+func (k *Key) putWithoutRevision(x *execution, v KeyVersion) {
 	k.Versions = slices.Clone(k.Versions)
 	k.Versions[v.Version-1] = v
 	x.state.setKey(*k)

@@ -78,9 +78,9 @@ func (v *KeyVersion) keptIn(c *Class) *Keep {
 	return v.Kept
 }
 
-// Undecided returns the evidence of a call on which no person has decided yet, or nil. Ordering the destruction by name counts as a
+// UndecidedEvidence returns the evidence of a call on which no person has decided yet, or nil. Ordering the destruction by name counts as a
 // decision.
-func (s Schedule) Undecided(k *Key, v *KeyVersion) *Keep {
+func (s Schedule) UndecidedEvidence(k *Key, v *KeyVersion) *Keep {
 	if kept := s.Kept(k, v); kept != nil && kept.Cause.ByCall() && v.DestroyAt.IsZero() {
 		return kept
 	}
@@ -88,7 +88,7 @@ func (s Schedule) Undecided(k *Key, v *KeyVersion) *Keep {
 }
 
 // checkNotKept refuses a command with UnlessKept if one of its versions is kept.
-func (c ChangeKey) checkNotKept(x *execution, k *Key, fit []Version) error {
+func (c ChangeKey) checkNotKept(x *execution, k *Key, versions []Version) error {
 	switch {
 	case !c.UnlessKept:
 		return nil
@@ -96,8 +96,8 @@ func (c ChangeKey) checkNotKept(x *execution, k *Key, fit []Version) error {
 		return invalid("only a deactivation, or a destruction without an override, can depend on a version not being kept")
 	}
 	kept := func(n Version) bool { return x.state.Schedule().Kept(k, k.VersionRecord(n)) != nil }
-	if i := slices.IndexFunc(fit, kept); i >= 0 {
-		return k.errKept(fit[i])
+	if i := slices.IndexFunc(versions, kept); i >= 0 {
+		return k.errKept(versions[i])
 	}
 	return nil
 }

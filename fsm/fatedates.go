@@ -77,10 +77,10 @@ func (s Schedule) FatesAfter(k *Key, c SignOff, now Time) []Fate {
 func (s Schedule) fate(k *Key, class *Class, v *KeyVersion, step KeyStep, now Time) Fate {
 	f := Fate{Kept: v.keptIn(class)}
 	due := max(step.Until, now) // an overdue step is about to be taken
-	switch dated := !step.Until.IsZero(); {
-	case step.Kind == DueDestroy && dated && !s.willBeHeld(k, v, now):
+	switch hasDate := !step.Until.IsZero(); {
+	case step.Kind == DueDestroy && hasDate && !s.willBeHeld(k, v, now):
 		f.StopsAt, f.DestroyAt = k.stopsAt(class, v, due), step.Until
-	case step.Kind == DueRetire && dated:
+	case step.Kind == DueRetire && hasDate:
 		f.StopsAt, f.DestroyAt, f.retiresAt = k.stopsAt(class, v, due), due.Add(class.MinDestroyWait), due
 	case f.Kept != nil:
 	case step.Kind == DueDestroy:
@@ -88,8 +88,8 @@ func (s Schedule) fate(k *Key, class *Class, v *KeyVersion, step KeyStep, now Ti
 	case step.Kind == DueRetire:
 		f.WaitsFor = step.WaitsFor
 	case v.Version >= k.Primary:
-		f.WaitsFor, f.Sequel = WaitRotation, k.sequel(class, *v)
-	case step.Kind == DueWithdraw && k.retiresOnceWithdrawn(class, *v):
+		f.WaitsFor, f.Sequel = WaitRotation, k.predictSequel(class, *v)
+	case step.Kind == DueWithdraw && k.retiresAfterLastExpiry(class, *v):
 		f.WaitsFor = WaitExpiry
 	default:
 		f.WaitsFor = WaitOrder
@@ -119,22 +119,22 @@ func (k *Key) stopsAt(class *Class, v *KeyVersion, waitBegins Time) Time {
 	return waitBegins
 }
 
-// retiresOnceWithdrawn reports whether Key.retires will be true for an issuer's version once its last certificate or token has
+// retiresAfterLastExpiry reports whether Key.isRetiredByClass will be true for an issuer's version once its last certificate or token has
 // expired.
-func (k *Key) retiresOnceWithdrawn(class *Class, v KeyVersion) bool {
+func (k *Key) retiresAfterLastExpiry(class *Class, v KeyVersion) bool {
 	v.IssuedUntil = cmp.Or(v.IssuedUntil, maxTime)
-	return k.retires(class, &v)
+	return k.isRetiredByClass(class, &v)
 }
 
-// sequel predicts a version's Sequel. It applies the schedule's rules to a copy of the key in which the version has been replaced.
-func (k *Key) sequel(class *Class, v KeyVersion) Sequel {
+// predictSequel predicts a version's Sequel. It applies the schedule's rules to a copy of the key in which the version has been replaced.
+func (k *Key) predictSequel(class *Class, v KeyVersion) Sequel {
 	replaced := *k
 	replaced.Primary = v.Version + 1
 	v.State = max(v.State, StateActive)
 	switch {
-	case replaced.withdraws(class, &v) && k.retiresOnceWithdrawn(class, v):
+	case replaced.needsUnpublishing(class, &v) && k.retiresAfterLastExpiry(class, v):
 		return Sequel{WaitsFor: WaitExpiry}
-	case !k.retires(class, &v):
+	case !k.isRetiredByClass(class, &v):
 		return Sequel{WaitsFor: WaitOrder}
 	case !k.hasLifetime(class, &v) || v.Spared:
 		return Sequel{WaitsFor: WaitSignOff}

@@ -58,7 +58,7 @@ func TestAFateHasTheDatesOfTheClassAndNotALaterDeactivation(t *testing.T) {
 	s.wantFate(1, fsm.WaitOfficer) // the destruction still has its date, and will be held on it
 	s.wantComing()
 	s.live(7)
-	s.hasStates(fsm.StateDestroyScheduled, fsm.StateActive)
+	s.wantStates(fsm.StateDestroyScheduled, fsm.StateActive)
 }
 
 func TestAVersionStopsWithItsRecipientPeriod(t *testing.T) {
@@ -127,5 +127,5 @@ func TestASignOffShowsThatAnOutlivedVersionStopsAtOnce(t *testing.T) {
 	}
 	s.must(signOffK1)
 	s.live(0.25)
-	s.hasStates(fsm.StateDestroyScheduled, fsm.StateActive)
+	s.wantStates(fsm.StateDestroyScheduled, fsm.StateActive)
 }

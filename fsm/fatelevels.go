@@ -49,7 +49,7 @@ func (v *KeyVersion) spareHeldBelowLevel6(x *execution, cause FateCause) {
 	}
 	v.Spared = true
 	if v.SignedOff() {
-		v.SignOff = v.SignOff.withdrawn(x.state.now, cause)
+		v.SignOff = v.SignOff.withdrawnCopy(x.state.now, cause)
 	}
 }
 
@@ -89,12 +89,12 @@ func (s Schedule) earlierEvidence(k *Key, v *KeyVersion) *Keep {
 	return nil
 }
 
-// Overruled reports whether a standing sign-off has erased an event's evidence from the state, and returns the command that withdraws
-// that sign-off. It ignores a spared version, because the raise to KeptLevel finds such a version by itself.
-func (s *State) Overruled(e Event) (withdrawal WithdrawSignOff, overruled bool) {
+// FindOverrulingSignOff reports whether a standing sign-off has erased an event's evidence from the state, and returns the command that
+// withdraws that sign-off. It ignores a spared version, because the raise to KeptLevel finds such a version by itself.
+func (s *State) FindOverrulingSignOff(e Event) (withdrawal WithdrawSignOff, overruled bool) {
 	evidence := e.evidence()
-	needed := evidence != nil && (evidence.action == actionHold || evidence.cause.isEvidence())
-	if !needed && e.Action != ActionCancelDestroy {
+	showsNeed := evidence != nil && (evidence.action == actionHold || evidence.cause.isEvidence())
+	if !showsNeed && e.Action != ActionCancelDestroy {
 		return WithdrawSignOff{}, false
 	}
 	k := s.KeyRecordByID(KeyID(e.SubjectID))
@@ -109,8 +109,8 @@ func (s *State) Overruled(e Event) (withdrawal WithdrawSignOff, overruled bool) 
 // for this text to find them.
 const NeededBefore = "it was seen to be needed before that sign-off"
 
-// by lets a node withdraw the sign-offs that State.Overruled finds. This gives the node no new power, because its report of a use
-// could withdraw them too.
+// by lets a node withdraw the sign-offs that State.FindOverrulingSignOff finds. This gives the node no new power, because its report of a
+// use could withdraw them too.
 func (c WithdrawSignOff) by(s *State, from NodeID) bool {
 	_, member := s.Node(from)
 	return member && s.FeatureLevel() == KeptLevel-1
@@ -144,7 +144,7 @@ func (k *Key) raiseVersion(x *execution, v KeyVersion) {
 	// No rewrap was recorded before this level. A version with a sign-off is assumed to have been rewrapped.
 	if !v.WrittenAt.IsZero() && !v.SignedOff() && v.State < StateDestroying {
 		x.state.Ledger().current(k).withVersion(v.Version, func(u *VersionUse) {
-			u.noteMoves(x.state, k, UsedVersion{Version: v.Version, WroteAt: v.WrittenAt})
+			u.noteWritesAndRewraps(x.state, k, UsedVersion{Version: v.Version, WroteAt: v.WrittenAt})
 		}).put(x.state, k.ID)
 	}
 	if evidence == nil && !k.agreementEnded(&v) {

@@ -28,23 +28,23 @@ func (s Schedule) ReportOf(r Refusal, k *Key, v *KeyVersion, now Time) (used Use
 		used.Asked = true
 		used.By = r.Caller
 	}
-	return used, s.refusalIsNews(k, v, now)
+	return used, s.mustReportRefusal(k, v, now)
 }
 
 // waitsOnSignOffAlone reports whether a version's destruction is scheduled, and would be held if its sign-off were withdrawn.
 func (s Schedule) waitsOnSignOffAlone(k *Key, v *KeyVersion, now Time) bool {
-	otherwise := k.finishByTime(s.state.Classes().Record(k.Class), v, s.writesRecordedSince())
-	return v.State == StateDestroyScheduled && v.DestroyIfFinished && !otherwise.Reached(max(now, s.state.now))
+	byTime := k.finishByTime(s.state.Classes().Record(k.Class), v, s.writesRecordedSince())
+	return v.State == StateDestroyScheduled && v.DestroyIfFinished && !byTime.Reached(max(now, s.state.now))
 }
 
-// refusalIsNews reports whether a refusal must be reported now. That is always so if it holds a destruction, withdraws a sign-off or
+// mustReportRefusal reports whether a refusal must be reported now. That is always so if it holds a destruction, withdraws a sign-off or
 // keeps the version. Any other refusal is reported as rarely as uses are.
-func (s Schedule) refusalIsNews(k *Key, v *KeyVersion, now Time) bool {
+func (s Schedule) mustReportRefusal(k *Key, v *KeyVersion, now Time) bool {
 	protected := v.State == StateDestroyScheduled && s.state.Protects(k, v)
 	if !protected && s.state.FeatureLevel() < FinishedLevel {
 		return false
 	}
-	keeps := s.state.keepsVersions() && (v.withdrawnFor(BecauseSearched) || v.DestroysConditionally()) && s.Kept(k, v) == nil
+	keeps := s.state.keepsVersions() && (v.signOffWithdrawnFor(BecauseSearched) || v.DestroysConditionally()) && s.Kept(k, v) == nil
 	use, _ := s.state.Ledger().Record(k.ID).Version(v.Version)
 	return v.SignedOff() || keeps || (protected && !v.DestroyAt.IsZero()) || !now.Before(use.LastAsked.Add(LastUseWithin))
 }
@@ -65,16 +65,16 @@ func (s Schedule) lateRead(class *Class, k *Key, v *KeyVersion, at Time) (eviden
 	return evidence, evidence.Age > class.DataLifetime
 }
 
-// Outlives reports whether a read at the given time would make the version kept. A node reports such a read at once.
-func (s Schedule) Outlives(k *Key, v *KeyVersion, at Time) bool {
+// ReadWouldKeep reports whether a read at the given time would make the version kept. A node reports such a read at once.
+func (s Schedule) ReadWouldKeep(k *Key, v *KeyVersion, at Time) bool {
 	class := s.state.Classes().Record(k.Class)
 	_, outlives := s.lateRead(class, k, v, at)
 	return outlives && s.state.keepsVersions() && v.keptIn(class) == nil
 }
 
-// outlivedBy returns the uses of the versions whose last recorded use shows the class's lifetime to be too short. It skips a version
+// usesPastLifetime returns the uses of the versions whose last recorded use shows the class's lifetime to be too short. It skips a version
 // with a standing sign-off, because that sign-off was made while the earlier lifetime covered the use.
-func (s Schedule) outlivedBy(class *Class, k *Key) (all []VersionUse) {
+func (s Schedule) usesPastLifetime(class *Class, k *Key) (all []VersionUse) {
 	if !s.state.keepsVersions() || class.DataLifetime == 0 || len(k.Versions) == 1 {
 		return nil
 	}
@@ -94,8 +94,8 @@ func (k *Key) storesData() bool {
 	return k.Issues == "" && !Signs(k.Algorithm) && !strings.HasPrefix(k.Algorithm, "ecdh-")
 }
 
-// noteMoves records the late writes and the rewraps of a report.
-func (u *VersionUse) noteMoves(s *State, k *Key, used UsedVersion) {
+// noteWritesAndRewraps records the late writes and the rewraps of a report.
+func (u *VersionUse) noteWritesAndRewraps(s *State, k *Key, used UsedVersion) {
 	if !s.keepsVersions() || !k.storesData() {
 		return
 	}

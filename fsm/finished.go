@@ -97,7 +97,7 @@ func (k *Key) makePrimary(x *execution, next Version) {
 	k.Primary = next
 	if v := k.VersionRecord(next); v != nil && v.waitsToIssue() {
 		k.Versions = slices.Clone(k.Versions)
-		k.Versions[next-1] = v.doneWaiting()
+		k.Versions[next-1] = v.withoutIssuingWait()
 	}
 	if was == nil || x.state.FeatureLevel() < FinishedLevel || k.lastWrite(was) == x.state.now {
 		return
@@ -107,7 +107,7 @@ func (k *Key) makePrimary(x *execution, next Version) {
 }
 
 // checkFinished refuses a command with IfFinished unless each of its versions is finished.
-func (c ChangeKey) checkFinished(x *execution, k *Key, fit []Version) error {
+func (c ChangeKey) checkFinished(x *execution, k *Key, versions []Version) error {
 	switch {
 	case !c.IfFinished:
 		return nil
@@ -116,7 +116,7 @@ func (c ChangeKey) checkFinished(x *execution, k *Key, fit []Version) error {
 	case c.OverrideInUse:
 		return invalid("a destruction cannot both override its callers and depend on the version being finished")
 	}
-	for _, n := range fit {
+	for _, n := range versions {
 		if x.state.Schedule().Kept(k, k.VersionRecord(n)) != nil {
 			return k.errKept(n)
 		}

@@ -46,7 +46,7 @@ func (s retiring) rotate() {
 	s.must(fsm.RotateKey{Name: "k", ID: s.key("k").ID, Version: next, Material: ownMaterial(next)})
 }
 
-func (s retiring) hasFinished(want ...fsm.Version) {
+func (s retiring) wantFinished(want ...fsm.Version) {
 	s.t.Helper()
 	loaded := restored(s.t, snapshot(s.t, s.m.State())).State()
 	k := loaded.KeyRecord("k")
@@ -76,7 +76,7 @@ func TestOnlyAStatementFinishesAVersion(t *testing.T) {
 	s.raiseTo(5)
 	s.rotate()
 	s.pass(1000 * aDay)
-	s.hasFinished()
+	s.wantFinished()
 	s.turnsDown(ifFinished(fsm.ActionDeactivate), fsm.CodeState, "not finished")
 	s.turnsDown(ifFinished(fsm.ActionSuspend), fsm.CodeInvalid, "only deactivate and destroy")
 	s.turnsDown(fsm.SignOff{Name: "k", Below: 4}, fsm.CodeInvalid, "primary version")
@@ -88,9 +88,9 @@ func TestOnlyAStatementFinishesAVersion(t *testing.T) {
 		t.Errorf("a repeated sign-off logs %v", events)
 	}
 	s.report(fsm.UsedVersion{At: before})
-	s.hasFinished(1)
+	s.wantFinished(1)
 	s.retireFinished()
-	s.endsDestroyed()
+	s.wantDestroyedAfterWait()
 }
 
 func TestAWithdrawnSignOffDestroysNothing(t *testing.T) {
@@ -104,15 +104,15 @@ func TestAWithdrawnSignOffDestroysNothing(t *testing.T) {
 		s.must(fsm.SignOff{Name: "k", Below: 3})
 		s.retireFinished()
 		withdraw(s)
-		s.hasFinished(2)
+		s.wantFinished(2)
 		if v := s.key("k").Versions[0]; v.SignOff.WithdrawnFor != cause || v.Held == nil {
 			t.Errorf("%s: %+v, held: %v", cause, v.SignOff, v.Held)
 		}
 		s.must(ofK(fsm.ActionCompromise, 1, "stolen"))
-		s.endsHeld(fsm.BecauseUnfinished)
+		s.wantHeldAfterWait(fsm.BecauseUnfinished)
 		s.turnsDown(ifFinished(fsm.ActionDestroy), fsm.CodeState, "not finished")
 		s.must(destroyK1)
-		s.endsDestroyed()
+		s.wantDestroyedAfterWait()
 	}
 }
 
@@ -124,11 +124,11 @@ func TestARestoreRevivesNoSignOff(t *testing.T) {
 	_, events := lost.apply(fsm.RecordUse{Node: "n2", Versions: []fsm.UsedVersion{used}})
 	s := signedOff(t)
 	s.hear(events)
-	s.hasFinished()
+	s.wantFinished()
 
 	s = signedOff(t)
 	s.losesEntries()
-	s.hasFinished()
+	s.wantFinished()
 }
 
 func TestADataLifetimeCountsFromTheLastPossibleWrite(t *testing.T) {
@@ -139,40 +139,40 @@ func TestADataLifetimeCountsFromTheLastPossibleWrite(t *testing.T) {
 			s.must(signOffK)
 			s.must(fsm.UpdateKey{Name: "k", Primary: 1})
 			s.pass(2 * lifetime)
-			s.hasFinished()
+			s.wantFinished()
 			s.must(fsm.UpdateKey{Name: "k", Primary: 2})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := rotated(t, 5, storing(lifetime))
-			s.finishesAfterLifetime()
+			s.wantFinishedAfterLifetime()
 			s.isUsed()
-			s.hasFinished(1)
+			s.wantFinished(1)
 			restart(s)
-			s.finishesAfterLifetime()
+			s.wantFinishedAfterLifetime()
 		})
 	}
 	s := rotated(t, 4, storing(0))
 	s.pass(2 * lifetime)
 	s.raiseTo(5)
 	s.must(fsm.UpdateClass{Class: storing(lifetime)})
-	s.finishesAfterLifetime()
+	s.wantFinishedAfterLifetime()
 	s.retireFinished()
 	s.must(fsm.UpdateClass{Class: storing(0)})
-	s.endsHeld(fsm.BecauseUnfinished)
+	s.wantHeldAfterWait(fsm.BecauseUnfinished)
 }
 
-func (s retiring) finishesAfterLifetime() {
+func (s retiring) wantFinishedAfterLifetime() {
 	s.t.Helper()
 	s.pass(lifetime - time.Hour)
-	s.hasFinished()
+	s.wantFinished()
 	s.pass(2 * time.Hour)
-	s.hasFinished(1)
+	s.wantFinished(1)
 }
 
 func TestADataLifetimeCoversNothingWithWhichOthersWrite(t *testing.T) {
 	s := rotated(t, 5, storing(lifetime))
-	s.finishesAfterLifetime()
+	s.wantFinishedAfterLifetime()
 	for name, change := range map[string]func(*fsm.Key, *fsm.KeyVersion){
 		"RSA":      func(k *fsm.Key, _ *fsm.KeyVersion) { k.Algorithm = "rsa-2048-oaep" },
 		"ML-KEM":   func(k *fsm.Key, _ *fsm.KeyVersion) { k.Algorithm = "ml-kem-768" },
@@ -188,7 +188,7 @@ func TestADataLifetimeCoversNothingWithWhichOthersWrite(t *testing.T) {
 		}
 	}
 	s.must(fsm.ExportKey{Name: "k", ID: s.key("k").ID, Version: 1, Form: "f", Recipient: [32]byte{1}})
-	s.hasFinished()
+	s.wantFinished()
 }
 
 func TestAStatementNeedsTheApprovalsToDestroy(t *testing.T) {
@@ -207,7 +207,7 @@ func TestAStatementNeedsTheApprovalsToDestroy(t *testing.T) {
 	s.asks(fsm.SignOff{Name: "k", Below: 2, Grant: elsewhere.ID()})
 	granted := fsm.SignOff{Name: "k", Below: 2, Grant: right.ID()}
 	s.must(granted)
-	s.hasFinished(1)
+	s.wantFinished(1)
 	s.must(fsm.WithdrawSignOff{Name: "k"})
 
 	class.DataLifetime = lifetime

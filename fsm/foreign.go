@@ -459,7 +459,7 @@ func (c DenyForeign) check(x *execution, a *ForeignAuthority) error {
 	case c.Identity != "" && !isPlainName(c.Identity) && (a.Provider == nil || !IsForeignName(c.Identity)):
 		return invalid("%q is not a valid client name", clip(c.Identity))
 	case c.Identity != "":
-		return cmp.Or(x.admitsNames(Who(c.Authority+"/"+c.Identity)), ValidReason(c.Reason))
+		return cmp.Or(x.checkNamesLevel(Who(c.Authority+"/"+c.Identity)), ValidReason(c.Reason))
 	}
 	return ValidReason(c.Reason)
 }

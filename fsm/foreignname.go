@@ -49,7 +49,7 @@ func (f Foreign) ValidGroupName(name string) error {
 	if isPlainName(name) {
 		return nil
 	}
-	return cmp.Or(validIssuedName(name, MaxForeignName), f.state.admitsIssuedNames("it"))
+	return cmp.Or(validIssuedName(name, MaxForeignName), f.state.checkIssuedNamesLevel("it"))
 }
 
 // validLoginName returns an error if the name cannot be used to log in at the cluster's feature level.
@@ -60,39 +60,39 @@ func (f Foreign) validLoginName(name string) error {
 	if stem := strings.TrimRight(name, "0123456789"); stem != name && strings.HasSuffix(stem, "~") {
 		return invalid("it ends in ~ and a number, which the cluster reserves for people who share a name")
 	}
-	return cmp.Or(validIssuedName(name, MaxForeignName), f.state.admitsIssuedNames("it"))
+	return cmp.Or(validIssuedName(name, MaxForeignName), f.state.checkIssuedNamesLevel("it"))
 }
 
-// admitsIssuedNames returns an error at feature level 1, which accepts only plain names. The error has the code that a release of
+// checkIssuedNamesLevel returns an error at feature level 1, which accepts only plain names. The error has the code that a release of
 // that level gives for such a name.
-func (s *State) admitsIssuedNames(what string) error {
+func (s *State) checkIssuedNamesLevel(what string) error {
 	if r := s.Requires(ForeignNamesLevel, what+" is long or has characters other than letters, digits and ._-@:+/|, which"); r.Code != CodeOK {
 		return invalid("%s", r.Message)
 	}
 	return nil
 }
 
-// plain reports whether feature level 1 accepts the part after the authority.
-func (w Who) plain() bool {
-	_, name, parted := strings.Cut(string(w), "/")
-	return !parted || isPlainName(name)
+// hasPlainName reports whether feature level 1 accepts the part after the authority.
+func (w Who) hasPlainName() bool {
+	_, name, hasAuthority := strings.Cut(string(w), "/")
+	return !hasAuthority || isPlainName(name)
 }
 
-// admitsNames refuses names that the feature level does not accept. Call it right after each stateless check of names, so that old
+// checkNamesLevel refuses names that the feature level does not accept. Call it right after each stateless check of names, so that old
 // entries are refused at the same point as before. A restore is exempt, because it repeats restrictions of any level.
-func (x *execution) admitsNames(names ...Who) error {
+func (x *execution) checkNamesLevel(names ...Who) error {
 	for _, w := range names {
-		if !w.plain() && !x.alone {
-			return x.state.admitsIssuedNames("the name " + Quoted(clip(string(w))))
+		if !w.hasPlainName() && !x.alone {
+			return x.state.checkIssuedNamesLevel("the name " + Quoted(clip(string(w))))
 		}
 	}
 	return nil
 }
 
-// admitsUsers is admitsNames for the label users.
-func (x *execution) admitsUsers(labels ...Label) error {
+// checkUsersLevel is checkNamesLevel for the label users.
+func (x *execution) checkUsersLevel(labels ...Label) error {
 	for _, user := range (Key{Labels: labels}).Users() {
-		if err := x.admitsNames(Who(user)); err != nil {
+		if err := x.checkNamesLevel(Who(user)); err != nil {
 			return err
 		}
 	}
@@ -131,8 +131,8 @@ func LowerAddress(address string) string {
 // foldRune maps all cases of a letter to the same rune. Unlike strings.EqualFold, it also folds the Turkish İ and ı.
 func foldRune(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }
 
-// folded returns the case-insensitive form of a name, under which restrictions look it up.
-func folded(name Who) string { return strings.Map(foldRune, string(name)) }
+// foldName returns the case-insensitive form of a name, under which restrictions look it up.
+func foldName(name Who) string { return strings.Map(foldRune, string(name)) }
 
 // sameFolded reports whether two names are equal, ignoring case. It does not allocate, because each call of a session runs it for
 // every denial.

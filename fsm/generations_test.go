@@ -39,7 +39,7 @@ func (s renewing) issuing(name fsm.KeyName) (all []fsm.Version) {
 	return all
 }
 
-func (s renewing) issuesWith(name fsm.KeyName, want ...fsm.Version) {
+func (s renewing) wantIssuingVersions(name fsm.KeyName, want ...fsm.Version) {
 	s.t.Helper()
 	if got := s.issuing(name); !slices.Equal(got, want) {
 		s.t.Fatalf("versions %v of %s issue, want %v", got, name, want)
@@ -85,7 +85,7 @@ func TestARevokedCAStaysStopped(t *testing.T) {
 			if s.signing("k").Version == revoked {
 				t.Fatal("the command has not moved the CA to its other certificate")
 			}
-			s.issuesWith("k")
+			s.wantIssuingVersions("k")
 			if !s.m.State().Issuers().Distrusted("k") {
 				t.Error("the alert has cleared")
 			}
@@ -93,7 +93,7 @@ func TestARevokedCAStaysStopped(t *testing.T) {
 
 			s.rotateByHand("k")
 			s.certify("k", "root", 100*aDay)
-			s.issuesWith("k", s.key("k").Primary)
+			s.wantIssuingVersions("k", s.key("k").Primary)
 		})
 	}
 }
@@ -107,17 +107,17 @@ func TestWhichRevocationsLeaveACAInService(t *testing.T) {
 	}
 	s := replaced()
 	s.revoke("k", 1, fsm.CauseCACompromise)
-	s.issuesWith("k", 2)
+	s.wantIssuingVersions("k", 2)
 	s.must(fsm.UpdateKey{Name: "k", Primary: 1}) // by mistake
 	s.newCA("other", "root", 100*aDay)
 	s.revoke("other", 1, fsm.CauseCACompromise)
-	s.issuesWith("k", 2)
+	s.wantIssuingVersions("k", 2)
 
 	s = replaced()
 	s.revoke("k", 2, "superseded")
-	s.issuesWith("k", 1)
+	s.wantIssuingVersions("k", 1)
 	s.revoke("k", 2, fsm.CauseKeyCompromise)
-	s.issuesWith("k")
+	s.wantIssuingVersions("k")
 }
 
 func TestAStopReachesTheCAsBelow(t *testing.T) {
@@ -129,8 +129,8 @@ func TestAStopReachesTheCAsBelow(t *testing.T) {
 	s.rotateByHand("k")
 	s.certify("k", "middle", 100*aDay)
 	s.revoke("middle", 2, fsm.CauseCACompromise)
-	s.issuesWith("middle")
-	s.issuesWith("k")
+	s.wantIssuingVersions("middle")
+	s.wantIssuingVersions("k")
 }
 
 func TestOnlyALaterSignatureOfAParentEndsAStop(t *testing.T) {
@@ -159,9 +159,9 @@ func TestOnlyALaterSignatureOfAParentEndsAStop(t *testing.T) {
 	s.must(fsm.UpdateKey{Name: "k", Primary: 3})
 	s.newCA("own", "own", 500*aDay)
 	s.turnsDown(fsm.SetIssuer{Key: "k", Chain: s.chainFor("own")}, fsm.CodeState, "another parent")
-	s.issuesWith("k")
+	s.wantIssuingVersions("k")
 	s.must(fsm.SetIssuer{Key: "k", Chain: s.chainFor("root")})
-	s.issuesWith("k", 3)
+	s.wantIssuingVersions("k", 3)
 }
 
 func TestTheRaiseStopsARevokedCA(t *testing.T) {
@@ -169,10 +169,10 @@ func TestTheRaiseStopsARevokedCA(t *testing.T) {
 	s.rotateByHand("k")
 	s.certify("k", "root", 100*aDay)
 	s.revoke("k", 2, fsm.CauseCACompromise)
-	s.issuesWith("k", 1)
+	s.wantIssuingVersions("k", 1)
 	s.raiseTo(fsm.GenerationsLevel)
-	s.issuesWith("k")
-	s.issuesWith("root", 1)
+	s.wantIssuingVersions("k")
+	s.wantIssuingVersions("root", 1)
 }
 
 func TestARestoreStopsACAWhoseRevokedVersionIsLost(t *testing.T) {
@@ -204,7 +204,7 @@ func TestNothingMovesToAnotherRootByItself(t *testing.T) {
 			t.Fatalf("the obstacle is not known from the start: %v", err)
 		}
 		s.run(60)
-		s.hasStates(fsm.StateActive)
+		s.wantStates(fsm.StateActive)
 
 		// This is what release 0.6 proposes.
 		move := fsm.ExecuteDue{Material: ownMaterial(s.index)}
@@ -228,7 +228,7 @@ func publishingByHand(t *testing.T) renewing {
 	return s
 }
 
-func (s renewing) signsWith(want fsm.Version) {
+func (s renewing) wantSigningVersion(want fsm.Version) {
 	s.t.Helper()
 	if got := s.signing("k").Version; got != want {
 		s.t.Fatalf("version %d is the issuing one, want %d", got, want)
@@ -259,14 +259,14 @@ func TestAVersionCertifiedByHandPublishesFirst(t *testing.T) {
 			s := publishingByHand(t)
 			disturb(s)
 			s.run(1)
-			s.signsWith(1)
-			s.waitsFor(fsm.DueActivate, fsm.WaitPublication)
+			s.wantSigningVersion(1)
+			s.wantWait(fsm.DueActivate, fsm.WaitPublication)
 			if !s.may(fsm.OpSignStatus, 2) {
 				t.Fatal("the waiting version signs no CRL")
 			}
 			s.m.State().Schedule().Losses(s.m.State().KeyRecord("k"), s.clock) // it must end
 			s.run(1)
-			s.signsWith(2)
+			s.wantSigningVersion(2)
 			if k := s.m.State().KeyRecord("k"); !k.SwitchAt(2).IsZero() {
 				t.Fatalf("version 2 still waits: %+v", k.Versions)
 			}
@@ -277,36 +277,36 @@ func TestAVersionCertifiedByHandPublishesFirst(t *testing.T) {
 func TestWhatEndsTheWaitOfAVersionCertifiedByHand(t *testing.T) {
 	s := publishingByHand(t)
 	s.must(fsm.UpdateKey{Name: "k", Primary: 2})
-	s.signsWith(2)
+	s.wantSigningVersion(2)
 	s.must(fsm.UpdateKey{Name: "k", Primary: 1})
 	s.run(3)
-	s.signsWith(1)
+	s.wantSigningVersion(1)
 
 	s = publishingByHand(t)
 	s.must(fsm.ChangeKey{Name: "k", Action: fsm.ActionCompromise, Version: 1, Reason: "r"})
 	s.run(1)
-	s.signsWith(2)
+	s.wantSigningVersion(2)
 
 	s = publishingByHand(t)
 	s.must(fsm.ChangeKey{Name: "k", Action: fsm.ActionDeactivate, Version: 2, Reason: "r"})
 	s.run(3)
 	s.rotateByHand("k")
-	s.signsWith(1)
+	s.wantSigningVersion(1)
 
 	s = publishingByHand(t)
 	s.revoke("k", 1, fsm.CauseCACompromise)
 	s.run(3)
-	s.issuesWith("k")
+	s.wantIssuingVersions("k")
 
 	s = publishingByHand(t)
 	s.revoke("k", 2, "superseded")
 	s.run(3)
-	s.signsWith(1)
+	s.wantSigningVersion(1)
 
 	s = publishingByHand(t)
 	s.revoke("k", 1, "superseded")
 	s.run(1)
-	s.signsWith(2)
+	s.wantSigningVersion(2)
 }
 
 func TestAStandingOrderOutlastsASwitchByHand(t *testing.T) {
@@ -322,8 +322,8 @@ func TestAStandingOrderOutlastsASwitchByHand(t *testing.T) {
 	early := renewing{retiring{new(*s.stage)}}
 	early.m = fsm.Continue(s.m.State())
 	s.run(4)
-	s.hasStates(fsm.StateActive, fsm.StateActive)
-	s.signsWith(1)
+	s.wantStates(fsm.StateActive, fsm.StateActive)
+	s.wantSigningVersion(1)
 	s.run(1)
 	early.pass(3 * aDay)
 	early.must(fsm.UpdateKey{Name: "k", Primary: 2})
@@ -345,7 +345,7 @@ func TestAnOrderUnderAnExternalParentWaitsForTheSwitch(t *testing.T) {
 	s.pass(55 * aDay)
 	s.rotateByHand("k")
 	s.must(fsm.SetIssuer{Key: "k", Chain: external(s.chainFor("root")), PublishFor: 2 * aDay})
-	s.waitsFor(fsm.DueActivate, fsm.WaitPublication)
+	s.wantWait(fsm.DueActivate, fsm.WaitPublication)
 	s.run(2)
 	if order := s.key("k").Renewal; order == nil || order.Version != 2 {
 		t.Fatalf("the order is %+v", order)
@@ -375,6 +375,6 @@ func TestWhichPublicationsAreRefusedOrSkipped(t *testing.T) {
 		s.rotateByHand("k")
 		stop(s)
 		s.must(fsm.SetIssuer{Key: "k", Chain: s.chainFor("root"), PublishFor: aDay})
-		s.signsWith(2)
+		s.wantSigningVersion(2)
 	}
 }

@@ -107,8 +107,8 @@ func (c CommitEntropy) purpose(s *State) Purpose { return s.Ceremonies().dealing
 
 // apply takes a custodian's commitment and its signature over the roster. The phase ends with the last one.
 func (c CommitEntropy) apply(x *execution) error {
-	if c.introduces(x.state) {
-		return c.introduce(x)
+	if c.isFromNewCustodian(x.state) {
+		return c.recordNewRecipient(x)
 	}
 	open, err := x.inPhase(c.Ceremony, c.purpose(x.state), PhaseCommit)
 	if err != nil {
@@ -228,8 +228,8 @@ func (c PublishDeal) by(s *State, from NodeID) bool { return s.deals(from, c.Cer
 func (c PublishDeal) purpose(s *State) Purpose      { return s.Ceremonies().dealing(c.Ceremony) }
 
 func (c PublishDeal) apply(x *execution) error {
-	if open, _ := x.state.Ceremonies().Get(c.Ceremony); len(open.Undealt()) > 0 {
-		return c.complete(x, open)
+	if open, _ := x.state.Ceremonies().Get(c.Ceremony); len(open.CustodiansWithoutShare()) > 0 {
+		return c.addLateShares(x, open)
 	}
 	open, err := x.inPhase(c.Ceremony, c.purpose(x.state), PhaseDeal)
 	if err != nil {
@@ -329,7 +329,7 @@ func (c AcknowledgeShare) apply(x *execution) error {
 		x.result.Ceremony = open.ID
 		return nil
 	}
-	if slices.ContainsFunc(open.Undealt(), func(e EntropyCommitment) bool { return e.Custodian == c.Custodian }) {
+	if slices.ContainsFunc(open.CustodiansWithoutShare(), func(e EntropyCommitment) bool { return e.Custodian == c.Custodian }) {
 		return refuse(CodeCeremony, "custodian %s has no share yet", c.Custodian)
 	}
 	open.Commitments = slices.Clone(open.Commitments)

@@ -180,7 +180,7 @@ func (c ChangeGrants) check(x *execution) error {
 func (g Grant) check(x *execution) error {
 	normal, err := g.Normal()
 	if err == nil {
-		err = cmp.Or(x.admitsNames(normal.Who), x.state.admitsActions(normal.Actions))
+		err = cmp.Or(x.checkNamesLevel(normal.Who), x.state.admitsActions(normal.Actions))
 	}
 	switch {
 	case err != nil:
@@ -216,7 +216,7 @@ func (g Grant) check(x *execution) error {
 		}
 	}
 	if owner, err := ParseWho(string(g.Owner)); g.Owner != "" {
-		if err := cmp.Or(err, x.admitsNames(owner)); err != nil {
+		if err := cmp.Or(err, x.checkNamesLevel(owner)); err != nil {
 			return err
 		}
 	}

@@ -32,7 +32,7 @@ func groupWho(name string) Who { return Who("@" + name) }
 func ParseWho(text string) (Who, error) {
 	w := Who(strings.TrimPrefix(strings.TrimPrefix(text, "user/"), "foreign/"))
 	first, name, parted := strings.Cut(strings.TrimPrefix(string(w), "@"), "/")
-	if !isName(first, 64) || parted && !IsForeignName(name) || parted && isRole(first) && (w.IsGroup() || !w.plain()) {
+	if !isName(first, 64) || parted && !IsForeignName(name) || parted && isRole(first) && (w.IsGroup() || !w.hasPlainName()) {
 		return "", invalid("%q is not an identity or group: write bob, administrator/ada, @GROUP, or AUTHORITY/NAME or @AUTHORITY/GROUP for "+
 			"users of a provider", clip(text))
 	}
@@ -87,7 +87,7 @@ func (w Who) known(s *State) error {
 		if a == nil {
 			return refuse(CodeNotFound, "no external CA or provider %q is trusted; see conclave client-cert trusted", w.Authority())
 		}
-		if a.Provider == nil && !w.plain() {
+		if a.Provider == nil && !w.hasPlainName() {
 			return invalid("%q cannot be a client of an external CA: its names have only letters, digits and ._-@:+/|", clip(string(w)))
 		}
 	case w.IsGroup():
@@ -236,7 +236,7 @@ func (c ChangeGroup) apply(x *execution) error {
 		detail := "who=" + Quoted(m.Who) + " approves_with=" + cmp.Or(m.Origin, "none")
 		x.emit(Event{Subject: "group/" + c.Name, To: "member", Reason: c.Reason, Detail: detail})
 	}
-	x.unseatPasskeys(&next)
+	x.removeGroupFromPasskeys(&next)
 	return nil
 }
 
@@ -296,7 +296,7 @@ func (c ChangeGroup) changed(x *execution) (Group, error) {
 
 func (m Member) check(x *execution) error {
 	who, err := ParseWho(string(m.Who))
-	switch err = cmp.Or(err, x.admitsNames(who)); {
+	switch err = cmp.Or(err, x.checkNamesLevel(who)); {
 	case err != nil:
 		return err
 	case who != m.Who || who.IsGroup():

@@ -8,9 +8,9 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
-// A class with ProtectInUse keeps a version that is in use from being destroyed. One function, State.inUse, decides whether a version
+// A class with ProtectInUse keeps a version that is in use from being destroyed. One function, State.whyInUse, decides whether a version
 // is in use. It is asked when the destruction is ordered, when a node reports on the version, and on the date. The protection needs
-// no check of the feature level, because no class has the setting below level 4. State.inUse checks the level only to word its
+// no check of the feature level, because no class has the setting below level 4. State.whyInUse checks the level only to word its
 // reason: events carry that text, so old entries must replay with the old wording.
 
 // HeldDestruction is a destruction that has lost its date, because the version is in use or the order's condition no longer holds.
@@ -26,16 +26,16 @@ func (s *State) Protects(k *Key, v *KeyVersion) bool {
 	return class != nil && class.ProtectInUse != 0 && v.State < StateDestroying && v.CompromisedAt.IsZero() && !v.InUseOverridden
 }
 
-// inUse returns why a destruction that is ordered at the given time needs an override, as a cause and as a clause for messages. Both
+// whyInUse returns why a destruction that is ordered at the given time needs an override, as a cause and as a clause for messages. Both
 // are empty if no override is needed.
-func (s *State) inUse(k *Key, v *KeyVersion, ordered Time) (FateCause, string) {
+func (s *State) whyInUse(k *Key, v *KeyVersion, ordered Time) (FateCause, string) {
 	if !s.Protects(k, v) {
 		return "", ""
 	}
 	class := s.Classes().Record(k.Class)
 	recent := func(t Time) bool { return !t.IsZero() && ordered.Before(t.Add(class.ProtectInUse)) }
 	use, _ := s.Ledger().Record(k.ID).Version(v.Version)
-	switch since := s.recordedSince(class); {
+	switch since := s.usesRecordedSince(class); {
 	case recent(use.LastAsked) && s.FeatureLevel() >= FinishedLevel:
 		return BecauseAsked, "a caller with the right asked for it at " + stamp(use.LastAsked) + ", and was refused"
 	case recent(use.LastAsked):
@@ -50,9 +50,9 @@ func (s *State) inUse(k *Key, v *KeyVersion, ordered Time) (FateCause, string) {
 	return "", ""
 }
 
-// recordedSince returns the time from which the ledger has all uses of a class's keys. A node normally reports within seconds, but a
+// usesRecordedSince returns the time from which the ledger has all uses of a class's keys. A node normally reports within seconds, but a
 // node that decrypted without a quorum and was then removed has never reported those uses.
-func (s *State) recordedSince(class *Class) Time {
+func (s *State) usesRecordedSince(class *Class) Time {
 	if former := s.cluster.Former; class.DecryptWithoutQuorum != 0 && len(former) > 0 {
 		return max(s.ledger.Since, former[len(former)-1].LeftAt)
 	}
@@ -68,7 +68,7 @@ func (s *State) NeedsOverride(k *Key, version Version, now Time) error {
 	}
 	for i := range k.Versions {
 		v := &k.Versions[i]
-		if cause, why := s.inUse(k, v, now); cause != "" && v.DestroyAt.IsZero() && (version == 0 || version == v.Version) {
+		if cause, why := s.whyInUse(k, v, now); cause != "" && v.DestroyAt.IsZero() && (version == 0 || version == v.Version) {
 			return refuse(CodeState, "class %s protects key %s version %d, because %s; to destroy it anyway, run: %s", k.Class,
 				k.Name, v.Version, why, suggest.Command("conclave key destroy %s --override-in-use --reason WHY", target))
 		}
@@ -139,7 +139,7 @@ func (c ChangeKey) settleWait(x *execution, k *Key, v *KeyVersion) (detail strin
 func (c ChangeKey) conditionDetail(x *execution, k *Key, v *KeyVersion) string {
 	switch {
 	case c.OverrideInUse:
-		if cause, _ := x.state.inUse(k, v, x.state.now); cause != "" {
+		if cause, _ := x.state.whyInUse(k, v, x.state.now); cause != "" {
 			return " override=in-use in_use=" + string(cause)
 		}
 		return " override=in-use"

@@ -59,14 +59,14 @@ func (s retiring) wait() fsm.KeyVersion {
 	return s.key("k").Versions[0]
 }
 
-func (s retiring) endsDestroyed() {
+func (s retiring) wantDestroyedAfterWait() {
 	s.t.Helper()
 	if v := s.wait(); v.State != fsm.StateDestroying || s.m.State().Schedule().CountHeld() != 0 {
 		s.t.Fatalf("it is %s, held: %v", v.State, v.Held)
 	}
 }
 
-func (s retiring) endsHeld(cause fsm.FateCause) {
+func (s retiring) wantHeldAfterWait(cause fsm.FateCause) {
 	s.t.Helper()
 	if v := s.wait(); v.State != fsm.StateDestroyScheduled || v.Held == nil || v.Held.Cause != cause {
 		s.t.Fatalf("it is %s, held: %v; want it held as %s", v.State, v.Held, cause)
@@ -86,7 +86,7 @@ func TestAUseProtectsAVersionForThePeriod(t *testing.T) {
 	s.turnsDown(ofK(fsm.ActionDestroy, 1, ""), fsm.CodeState, "conclave key destroy k --version 1 --override-in-use")
 	s.pass(time.Millisecond)
 	s.must(destroyK)
-	s.endsDestroyed()
+	s.wantDestroyedAfterWait()
 }
 
 func TestAUseProtectsNoOtherVersion(t *testing.T) {
@@ -103,7 +103,7 @@ func TestAnOverrideIsRecordedAndNoCallerUndoesIt(t *testing.T) {
 	s.must(destroyK)
 	s.isAskedFor()
 	s.turnsDown(destroyK, fsm.CodeState, "a caller asked for it")
-	s.endsHeld(fsm.BecauseAsked)
+	s.wantHeldAfterWait(fsm.BecauseAsked)
 	s.isAskedFor()
 	s.turnsDown(fsm.ChangeKey{Name: "k", Action: fsm.ActionDestroy, OverrideInUse: true}, fsm.CodeInvalid, "needs a reason")
 	s.turnsDown(fsm.ChangeKey{Name: "k", Action: fsm.ActionCancelDestroy, OverrideInUse: true}, fsm.CodeInvalid, "only destroy")
@@ -112,7 +112,7 @@ func TestAnOverrideIsRecordedAndNoCallerUndoesIt(t *testing.T) {
 		t.Fatalf("the log has %+v", events)
 	}
 	s.isAskedFor()
-	s.endsDestroyed()
+	s.wantDestroyedAfterWait()
 }
 
 func TestCancellingForgetsTheOverrideAndNotTheCaller(t *testing.T) {
@@ -125,7 +125,7 @@ func TestCancellingForgetsTheOverrideAndNotTheCaller(t *testing.T) {
 	s.turnsDown(destroyK, fsm.CodeState, "a caller asked for it")
 	s.pass(protectedFor)
 	s.must(destroyK)
-	s.endsDestroyed()
+	s.wantDestroyedAfterWait()
 }
 
 func TestAUseThatIsReportedLateHoldsTheDestruction(t *testing.T) {
@@ -139,7 +139,7 @@ func TestAUseThatIsReportedLateHoldsTheDestruction(t *testing.T) {
 	}
 	s.report(fsm.UsedVersion{At: used})
 	s.expect(fsm.CodeVersionConflict, due)
-	s.endsHeld(fsm.BecauseUsed)
+	s.wantHeldAfterWait(fsm.BecauseUsed)
 }
 
 func TestProtectionCoversADestructionThatWasScheduledBefore(t *testing.T) {
@@ -147,7 +147,7 @@ func TestProtectionCoversADestructionThatWasScheduledBefore(t *testing.T) {
 	s.isUsed()
 	s.must(destroyK)
 	s.must(fsm.UpdateClass{Class: protectingClass()})
-	s.endsHeld(fsm.BecauseUsed)
+	s.wantHeldAfterWait(fsm.BecauseUsed)
 }
 
 func TestLeavingTheProtectionNeedsApprovalAndReleasesNothing(t *testing.T) {
@@ -159,7 +159,7 @@ func TestLeavingTheProtectionNeedsApprovalAndReleasesNothing(t *testing.T) {
 	weaker.Name, weaker.ProtectInUse = "plain", 0
 	s.must(fsm.CreateClass{Class: weaker})
 	s.approved(fsm.SetKeyClass{Name: "k", Class: "plain", Reason: "in a hurry"}, custodian("ada"))
-	s.endsHeld(fsm.BecauseAsked)
+	s.wantHeldAfterWait(fsm.BecauseAsked)
 }
 
 func TestACompromisedVersionIsNeverHeld(t *testing.T) {
@@ -168,17 +168,17 @@ func TestACompromisedVersionIsNeverHeld(t *testing.T) {
 	s.must(theftOf("k", 1))
 	s.must(destroyK)
 	s.isAskedFor()
-	s.endsDestroyed()
+	s.wantDestroyedAfterWait()
 
 	s = newRetiring(t)
 	s.must(destroyK)
 	s.isAskedFor()
-	s.endsHeld(fsm.BecauseAsked)
+	s.wantHeldAfterWait(fsm.BecauseAsked)
 	s.must(theftOf("k", 1))
 	if at := s.key("k").Versions[0].DestroyAt; at != s.clock.Add(destroyWait) {
 		t.Errorf("after the report at %s it is destroyed at %s, want a whole waiting period", s.clock, at)
 	}
-	s.endsDestroyed()
+	s.wantDestroyedAfterWait()
 }
 
 func TestApproversSignTheOverride(t *testing.T) {

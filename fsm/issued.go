@@ -349,8 +349,8 @@ func (c RevokeIssued) revoke(x *execution, withdrawer Actor) error {
 	told.Detail = "cause=" + string(revoked.Cause)
 	x.emit(told)
 	if revoked.Barrier == x.index && revoked.Template == "" && x.state.FeatureLevel() >= GenerationsLevel {
-		x.stopAfter(&revoked)
-		x.followRevokedSwitches()
+		x.stopCAsUnder(&revoked)
+		x.replanSwitchesAfterRevocation()
 	}
 	return nil
 }

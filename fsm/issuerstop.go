@@ -49,8 +49,8 @@ func (c StopIssuing) stop(x *execution) {
 	x.emitWith(c, Event{Subject: keySubject(c.Key), SubjectID: string(x.state.KeyRecord(c.Key).ID), Detail: "revoked=" + c.Revoked})
 }
 
-// stopRevoked stops each CA whose issuing chain has a certificate for which both endsCA and the filter are true.
-func (x *execution) stopRevoked(concerned func(*Issued) bool) {
+// stopRevokedCAs stops each CA whose issuing chain has a certificate for which both endsCA and the filter are true.
+func (x *execution) stopRevokedCAs(concerned func(*Issued) bool) {
 	issuers := x.state.Issuers()
 	for _, one := range issuers.All() {
 		chain, _ := issuers.Signing(one.Key)
@@ -64,18 +64,18 @@ func (x *execution) stopRevoked(concerned func(*Issued) bool) {
 	}
 }
 
-// stopAfter stops the CAs that issue under a CA certificate which has just been revoked. It does nothing during a restore, which
+// stopCAsUnder stops the CAs that issue under a CA certificate which has just been revoked. It does nothing during a restore, which
 // replays each stop from the stop's own event.
-func (x *execution) stopAfter(revoked *Issued) {
+func (x *execution) stopCAsUnder(revoked *Issued) {
 	if x.alone || revoked.Cause == causeSuperseded {
 		return
 	}
-	x.stopRevoked(func(above *Issued) bool { return above.Key == revoked.Key && above.Subject == revoked.Subject })
+	x.stopRevokedCAs(func(above *Issued) bool { return above.Key == revoked.Key && above.Subject == revoked.Subject })
 }
 
-// stopAtRaise stops the CAs that were revoked below GenerationsLevel, and have not issued under another certificate since.
-func (x *execution) stopAtRaise() {
-	x.stopRevoked(func(*Issued) bool { return true })
+// stopCAsAtRaise stops the CAs that were revoked below GenerationsLevel, and have not issued under another certificate since.
+func (x *execution) stopCAsAtRaise() {
+	x.stopRevokedCAs(func(*Issued) bool { return true })
 }
 
 // endsCA reports whether a CA certificate, or another certificate for the same key, is revoked for any cause except being superseded.

@@ -33,9 +33,9 @@ func (k *Key) SwitchAt(n Version) Time {
 	return 0
 }
 
-// Coming returns the chain under which a CA will issue next. That is the chain of a version which was certified by hand and waits to
+// NextChain returns the chain under which a CA will issue next. That is the chain of a version which was certified by hand and waits to
 // issue, or else the result of Signing.
-func (is Issuers) Coming(name KeyName) (Chain, bool) {
+func (is Issuers) NextChain(name KeyName) (Chain, bool) {
 	k := is.state.KeyRecord(name)
 	signing, certified := is.Signing(name)
 	for _, c := range slices.Backward(is.Of(name).Chains) {
@@ -99,9 +99,9 @@ func (k Key) publishFirst(x *execution, issuing, next Version, wait time.Duratio
 	k.putVersion(x, v)
 }
 
-// followRevokedSwitches updates the planned switches after a CA certificate is revoked. A waiting version that may no longer issue
+// replanSwitchesAfterRevocation updates the planned switches after a CA certificate is revoked. A waiting version that may no longer issue
 // loses its date. A waiting version that may issue replaces a revoked version at once.
-func (x *execution) followRevokedSwitches() {
+func (x *execution) replanSwitchesAfterRevocation() {
 	issuers := x.state.Issuers()
 	for _, one := range issuers.All() {
 		signing, _ := issuers.Signing(one.Key)
@@ -110,7 +110,7 @@ func (x *execution) followRevokedSwitches() {
 			switch v, _ := k.Version(c.Version); {
 			case !v.waitsToIssue():
 			case c.MayIssue(x.state) != nil:
-				k.putVersion(x, v.doneWaiting())
+				k.putVersion(x, v.withoutIssuingWait())
 			case signing.MayIssue(x.state) != nil:
 				v.Dates = v.Dates.with(func(d *Dates) { d.IssuesAt = x.state.now })
 				k.putVersion(x, v)
@@ -119,8 +119,8 @@ func (x *execution) followRevokedSwitches() {
 	}
 }
 
-// doneWaiting returns a copy of the version that no longer waits to issue.
-func (v KeyVersion) doneWaiting() KeyVersion {
+// withoutIssuingWait returns a copy of the version that no longer waits to issue.
+func (v KeyVersion) withoutIssuingWait() KeyVersion {
 	v.PublishFor = 0
 	v.Dates = v.Dates.without(func(d *Dates) { d.IssuesAt = 0 })
 	return v
@@ -135,7 +135,7 @@ func (k Key) takeOver(x *execution, d Due) {
 			Detail: "due_at=" + stamp(d.At),
 		})
 	}
-	k.putVersion(x, k.VersionRecord(d.Version).doneWaiting())
+	k.putVersion(x, k.VersionRecord(d.Version).withoutIssuingWait())
 	x.result.KeyID = k.ID
 	x.result.Version = d.Version
 }

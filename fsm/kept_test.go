@@ -13,8 +13,8 @@ const archiver = fsm.Actor("spiffe://demo/user/archiver")
 
 var signOffK1 = fsm.SignOff{Name: "k", Version: 1}
 
-// isKeptFor checks the cause for which version 1 is kept ("": none), in a state that is read from a snapshot.
-func (s retiring) isKeptFor(want fsm.FateCause) {
+// wantKeptFor checks the cause for which version 1 is kept ("": none), in a state that is read from a snapshot.
+func (s retiring) wantKeptFor(want fsm.FateCause) {
 	s.t.Helper()
 	loaded := restored(s.t, snapshot(s.t, s.m.State())).State()
 	k := loaded.KeyRecord("k")
@@ -31,7 +31,7 @@ func (s retiring) isKeptFor(want fsm.FateCause) {
 func (s retiring) undecided() *fsm.Keep {
 	state := s.m.State()
 	for k := range state.Walk(fsm.KeyWalk{Among: state.ShortlistUndecided()}) {
-		return state.Schedule().Undecided(k, k.VersionRecord(1))
+		return state.Schedule().UndecidedEvidence(k, k.VersionRecord(1))
 	}
 	return nil
 }
@@ -71,16 +71,16 @@ func TestARangeSkipsAKeptVersionAndCoversTheOthers(t *testing.T) {
 		t.Errorf("the planned destructions are %v", dates)
 	}
 	s.live(26.75)
-	s.hasStates(fsm.StateDeactivated, fsm.StateDestroyScheduled, fsm.StateActive)
+	s.wantStates(fsm.StateDeactivated, fsm.StateDestroyScheduled, fsm.StateActive)
 	s.live(0.25)
-	s.hasStates(fsm.StateDeactivated, fsm.StateDestroying, fsm.StateActive)
+	s.wantStates(fsm.StateDeactivated, fsm.StateDestroying, fsm.StateActive)
 	s.turnsDown(ifFinished(fsm.ActionDestroy), fsm.CodeState, "is kept")
 	s.turnsDown(fsm.ChangeKey{Name: "k", Version: 1, Action: fsm.ActionDestroy, UnlessKept: true}, fsm.CodeState, "is kept")
 	s.turnsDown(fsm.ChangeKey{Name: "k", Version: 1, Action: fsm.ActionSuspend, Reason: "x", UnlessKept: true},
 		fsm.CodeInvalid, "only a deactivation")
 	s.must(signOffK1)
 	s.live(28)
-	s.hasStates(fsm.StateDestroying, fsm.StateDestroying, fsm.StateActive)
+	s.wantStates(fsm.StateDestroying, fsm.StateDestroying, fsm.StateActive)
 }
 
 func TestASignOffByNameNeedsTheRightAndTheApprovalsToDestroy(t *testing.T) {
@@ -99,12 +99,12 @@ func TestASignOffByNameNeedsTheRightAndTheApprovalsToDestroy(t *testing.T) {
 		t.Errorf("it needs the further rights %v", also)
 	}
 	s.approved(named, custodian("ada"))
-	s.hasFinished(1)
+	s.wantFinished(1)
 }
 
 func TestACallIsUndecidedUntilAPersonAnswers(t *testing.T) {
 	for name, answer := range map[string]func(retiring){
-		"a sign-off":     func(s retiring) { s.must(signOffK1); s.isKeptFor("") },
+		"a sign-off":     func(s retiring) { s.must(signOffK1); s.wantKeptFor("") },
 		"a confirmation": func(s retiring) { s.must(fsm.WithdrawSignOff{Name: "k", Version: 1}); s.isUsed() },
 		"a destruction":  func(s retiring) { s.must(ofK(fsm.ActionDeactivate, 1, "old")); s.must(destroyK1) },
 	} {
@@ -131,8 +131,8 @@ func TestAWithdrawalKeepsANamedVersionThatALifetimeFinishes(t *testing.T) {
 		s.live(32)
 		s.expect(fsm.CodeState, fsm.WithdrawSignOff{Name: "k"})
 		if s.expect(code, fsm.WithdrawSignOff{Name: "k", Version: 1}); code == fsm.CodeOK {
-			s.isKeptFor(fsm.BecauseOrdered)
-			s.endsHeld(fsm.BecauseUnfinished)
+			s.wantKeptFor(fsm.BecauseOrdered)
+			s.wantHeldAfterWait(fsm.BecauseUnfinished)
 		}
 	}
 }
@@ -140,7 +140,7 @@ func TestAWithdrawalKeepsANamedVersionThatALifetimeFinishes(t *testing.T) {
 func TestALongerLifetimeReleasesOnlyTheReadsThatItCovers(t *testing.T) {
 	s := rotated(t, 6, storing(lifetime))
 	s.pass(lifetime + aDay)
-	if k := s.m.State().KeyRecord("k"); !s.m.State().Schedule().Outlives(k, k.VersionRecord(1), s.clock) {
+	if k := s.m.State().KeyRecord("k"); !s.m.State().Schedule().ReadWouldKeep(k, k.VersionRecord(1), s.clock) {
 		t.Error("a node would not report the read at once")
 	}
 	s.isUsed()
@@ -148,12 +148,12 @@ func TestALongerLifetimeReleasesOnlyTheReadsThatItCovers(t *testing.T) {
 	s.isUsed()
 	for _, short := range []time.Duration{lifetime + 2*aDay, 0} {
 		s.must(fsm.UpdateClass{Class: storing(short)})
-		s.isKeptFor(fsm.BecauseRead)
+		s.wantKeptFor(fsm.BecauseRead)
 	}
 	s.must(fsm.UpdateClass{Class: storing(2 * lifetime)})
-	s.isKeptFor("")
+	s.wantKeptFor("")
 	s.pass(lifetime)
-	s.hasFinished(1)
+	s.wantFinished(1)
 }
 
 func TestFurtherCallsDoNotOutdateARequestToSignOff(t *testing.T) {
@@ -167,7 +167,7 @@ func TestFurtherCallsDoNotOutdateARequestToSignOff(t *testing.T) {
 	s.pass(time.Minute)
 	s.isUsed()
 	s.must(signOffK1)
-	s.hasFinished(1)
+	s.wantFinished(1)
 }
 
 func TestAPreviewSaysThatAnEarlierReadWouldKeepAVersion(t *testing.T) {
@@ -182,7 +182,7 @@ func TestAPreviewSaysThatAnEarlierReadWouldKeepAVersion(t *testing.T) {
 	other.Name = "other"
 	s.must(fsm.CreateClass{Class: other})
 	s.must(fsm.SetKeyClass{Name: "k", Class: other.Name})
-	s.isKeptFor(fsm.BecauseRead)
+	s.wantKeptFor(fsm.BecauseRead)
 }
 
 // A node that was down during a sign-off reports afterwards what it had seen before.
@@ -214,7 +214,7 @@ func TestASignatureIsNoLateWrite(t *testing.T) {
 	s.pass(time.Hour)
 	s.report(fsm.UsedVersion{At: s.clock, WroteAt: s.clock})
 	s.must(signOffK)
-	s.hasFinished(1)
+	s.wantFinished(1)
 }
 
 // historiesAtLevel5 leave evidence for version 1, which is signed off and scheduled for destruction before each of them.
@@ -239,7 +239,7 @@ func scheduledAt(t *testing.T, level uint32) retiring {
 	s := rotated(t, level, automatic())
 	s.must(signOffK)
 	s.live(21)
-	s.hasStates(fsm.StateDestroyScheduled, fsm.StateActive)
+	s.wantStates(fsm.StateDestroyScheduled, fsm.StateActive)
 	return s
 }
 
@@ -252,9 +252,9 @@ func TestRaisingTheLevelKeepsWhatWasSeenToBeNeeded(t *testing.T) {
 			t.Errorf("%s: below level 6, a job would stop at %+v", cause, first)
 		}
 		s.raiseTo(6)
-		s.isKeptFor(cause)
+		s.wantKeptFor(cause)
 		s.must(signOffK)
-		s.hasFinished()
+		s.wantFinished()
 	}
 
 	s := scheduledAt(t, 5)
@@ -262,18 +262,18 @@ func TestRaisingTheLevelKeepsWhatWasSeenToBeNeeded(t *testing.T) {
 	s.must(signOffK)
 	s.live(21)
 	s.raiseTo(6)
-	s.isKeptFor(fsm.BecauseCancelled)
-	s.endsHeld(fsm.BecauseUnfinished)
+	s.wantKeptFor(fsm.BecauseCancelled)
+	s.wantHeldAfterWait(fsm.BecauseUnfinished)
 
 	s = scheduledAt(t, 5)
 	s.raiseTo(6)
-	s.endsDestroyed()
+	s.wantDestroyedAfterWait()
 
 	s = rotated(t, 5, storing(0))
 	s.must(signOffK)
 	s.losesEntries()
 	s.raiseTo(6)
-	s.isKeptFor("")
+	s.wantKeptFor("")
 }
 
 func TestRaisingTheLevelWeighsEarlierCalls(t *testing.T) {
@@ -281,29 +281,29 @@ func TestRaisingTheLevelWeighsEarlierCalls(t *testing.T) {
 	s.live(15)
 	s.isUsed()
 	s.live(16)
-	s.hasStates(fsm.StateDestroyScheduled, fsm.StateActive)
+	s.wantStates(fsm.StateDestroyScheduled, fsm.StateActive)
 	s.raiseTo(6)
-	s.endsHeld(fsm.BecauseUnfinished)
+	s.wantHeldAfterWait(fsm.BecauseUnfinished)
 
 	s = rotated(t, 5, storing(lifetime))
-	s.finishesAfterLifetime()
+	s.wantFinishedAfterLifetime()
 	s.retireFinished()
 	s.pass(time.Hour)
 	s.isAskedFor()
 	s.raiseTo(6)
-	s.isKeptFor(fsm.BecauseAsked)
-	s.endsHeld(fsm.BecauseUnfinished)
+	s.wantKeptFor(fsm.BecauseAsked)
+	s.wantHeldAfterWait(fsm.BecauseUnfinished)
 
 	s = rotated(t, 5, storing(0))
 	s.pass(time.Hour)
 	s.report(fsm.UsedVersion{At: s.clock, WroteAt: s.clock})
 	s.raiseTo(6)
 	s.must(signOffK)
-	s.hasFinished()
+	s.wantFinished()
 	s.pass(time.Hour)
 	s.report(fsm.UsedVersion{At: s.clock, RewrappedAt: s.clock})
 	s.must(signOffK)
-	s.hasFinished(1)
+	s.wantFinished(1)
 }
 
 func TestARestoreRepeatsEvidenceWithItsCause(t *testing.T) {
@@ -316,7 +316,7 @@ func TestARestoreRepeatsEvidenceWithItsCause(t *testing.T) {
 					t.Errorf("%s at level %d: the restored version has %+v", cause, level, got)
 				}
 				if level == 6 {
-					s.isKeptFor(cause)
+					s.wantKeptFor(cause)
 				}
 			}
 		}
@@ -335,12 +335,12 @@ func TestARestoreRepeatsAHoldBelowLevel6Too(t *testing.T) {
 		if done := s.restoreWith(lost); len(done.Commands) == 0 || !done.Commands[0].Outcome.Applied {
 			t.Errorf("level %d: the restore reports %+v", level, done)
 		}
-		s.endsHeld(fsm.BecauseAsked)
+		s.wantHeldAfterWait(fsm.BecauseAsked)
 
 		s = rotated(t, level, expiring())
 		s.restoreWith(lost)
 		s.live(100)
-		s.hasStates(fsm.StateActive, fsm.StateActive)
+		s.wantStates(fsm.StateActive, fsm.StateActive)
 	}
 }
 

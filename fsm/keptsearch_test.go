@@ -47,7 +47,7 @@ type world struct {
 	broken  bool
 }
 
-// lastWord is the latest decision about a version, for watchStops.
+// lastWord is the latest decision about a version, for checkStopsRespected.
 type lastWord uint8
 
 const (
@@ -75,7 +75,7 @@ type step struct {
 }
 
 func (w *world) fault(what string) {
-	// Release 0.7 leaves the oracle's path before it destroys anything, so there only the rule of watchStops may end a sequence.
+	// Release 0.7 leaves the oracle's path before it destroys anything, so there only the rule of checkStopsRespected may end a sequence.
 	w.broken = w.broken || !w.as07 || what == faultOverrule
 	if w.faults[what] == "" {
 		w.faults[what] = w.path
@@ -282,24 +282,24 @@ func (w world) after(s step) *world {
 	if !s.do(&w) {
 		return nil
 	}
-	w.watchStops(&before)
+	w.checkStopsRespected(&before)
 	for _, e := range w.log[len(before.log):] {
 		switch {
 		case e.Version == 0 || e.Version > 2:
 		case e.Action == "key.hold" && !w.promise.hold(e.Version):
 			w.fault(faultStays)
 		case e.Action == "key.destroying":
-			w.judgeDestruction(e.Version)
+			w.checkDestruction(e.Version)
 		}
 	}
-	w.judge()
+	w.checkFinished()
 	return &w
 }
 
-// watchStops enforces a rule that does not come from the oracle: after a hold or a keep, only a person's step leads to the
+// checkStopsRespected enforces a rule that does not come from the oracle: after a hold or a keep, only a person's step leads to the
 // destruction. It takes the state machine's word for what is held or kept, whatever the cause. A person's steps are a sign-off by
 // name, a destruction by name, and a longer lifetime that releases the version.
-func (w *world) watchStops(before *world) {
+func (w *world) checkStopsRespected(before *world) {
 	for _, e := range w.log[len(before.log):] {
 		switch {
 		case e.Version == 0 || e.Version > 2:
@@ -330,7 +330,7 @@ func (w *world) isKept(n fsm.Version) bool {
 	return w.state.Schedule().Kept(w.state.KeyRecord("k"), w.version(n)) != nil
 }
 
-func (w *world) judgeDestruction(n fsm.Version) {
+func (w *world) checkDestruction(n fsm.Version) {
 	switch e := w.promise.of(n); {
 	case e.named:
 	case w.promise.finished(n) || (e.idle && !w.promise.kept(n)):
@@ -340,8 +340,8 @@ func (w *world) judgeDestruction(n fsm.Version) {
 	}
 }
 
-// judge requires that exactly the promised versions are finished.
-func (w *world) judge() {
+// checkFinished requires that exactly the promised versions are finished.
+func (w *world) checkFinished() {
 	for _, n := range []fsm.Version{1, 2} {
 		v := w.version(n)
 		finished := w.state.Schedule().Finish(w.state.KeyRecord("k"), v).Reached(w.clock)
@@ -367,9 +367,9 @@ func (w *world) harm(n fsm.Version) string {
 	return faultUnstated
 }
 
-// judgeFates runs a punctual scheduler on a copy of the world until nothing is due. Each version must stop and be destroyed on the
+// checkFates runs a punctual scheduler on a copy of the world until nothing is due. Each version must stop and be destroyed on the
 // dates of its fate and never earlier, and a version without such dates must stay.
-func (w world) judgeFates() {
+func (w world) checkFates() {
 	shown := w.state.Schedule().Fates(w.state.KeyRecord("k"), w.clock)
 	logged := len(w.log)
 	for range 20 {
@@ -397,7 +397,7 @@ func (w world) judgeFates() {
 
 // settle lets time pass without any other step. Each version that is still finished must then be gone, if anything destroys it.
 func (w *world) settle() {
-	w.judgeFates()
+	w.checkFates()
 	for range settling {
 		if w = w.after(step{"time passes", (*world).pass}); w.broken {
 			return
@@ -456,7 +456,7 @@ func (b backup) restore(lost *world) *world {
 	}
 	w.state = m.Publish()
 	w.apply(fsm.ReleaseKeys{Name: "k"})
-	w.judge()
+	w.checkFinished()
 	return w
 }
 

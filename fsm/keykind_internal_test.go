@@ -142,7 +142,7 @@ func TestAControlIsEitherScheduledOrSaidToBeSkipped(t *testing.T) {
 				times["rotate_every"]++
 			}
 			for _, l := range s.Schedule().Losses(k, 1) {
-				times[l.Kind.control()]++
+				times[l.Kind.controlName()]++
 			}
 			for _, c := range k.SkippedControls(class) {
 				if c.Why != "" {

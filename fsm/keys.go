@@ -51,7 +51,7 @@ func (c CreateKey) make(x *execution, from origin) error {
 		return err
 	}
 	if from.elsewhere() {
-		if err := cmp.Or(x.untainted(c.Material), x.notAWallet(c.Material)); err != nil {
+		if err := cmp.Or(x.untainted(c.Material), x.checkNotWalletKey(c.Material)); err != nil {
 			return err
 		}
 	}
@@ -127,7 +127,7 @@ func (c CreateKey) check(x *execution, from origin) error {
 	if err := ValidKeyName(string(c.Name)); err != nil {
 		return err
 	}
-	if err := cmp.Or(validLabels(c.Labels), x.admitsUsers(c.Labels...)); err != nil {
+	if err := cmp.Or(validLabels(c.Labels), x.checkUsersLevel(c.Labels...)); err != nil {
 		return err
 	}
 	if err := validMetadata(c.Metadata); err != nil {
@@ -417,7 +417,7 @@ func (k *Key) tally(s *State, by int) {
 		return
 	}
 	k.indexObject(s, by)
-	k.mark(s, by)
+	k.updateMarks(s, by)
 	k.forgetHoldAnswer(s)
 	for _, v := range k.Versions {
 		if len(v.Blob) > 0 {

@@ -35,7 +35,7 @@ func (s *State) scanKeys(visit func(KeyName, *Key) bool) { s.scanKeysFrom("", vi
 // scanKeysFrom is scanKeys, starting at a name.
 func (s *State) scanKeysFrom(first KeyName, visit func(KeyName, *Key) bool) {
 	var room Key
-	defer room.vacate()
+	defer room.clearAfterScan()
 	visited := 0
 	s.keys.Ascend(first, func(name KeyName, p *storedKey) bool {
 		visited++
@@ -53,9 +53,9 @@ func (s *State) Algorithms() []string {
 	return slices.Sorted(maps.Keys(found))
 }
 
-// vacate clears the Key that a scan reuses for every record. Code that wrongly keeps a pointer to it then fails even in a test with a
-// single key.
-func (k *Key) vacate() {
+// clearAfterScan clears the Key that a scan reuses for every record. Code that wrongly keeps a pointer to it then fails even in a test with
+// a single key.
+func (k *Key) clearAfterScan() {
 	clear(k.Versions)
 	*k = Key{}
 }

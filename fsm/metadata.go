@@ -215,7 +215,7 @@ func (c UpdateKey) apply(x *execution) error {
 		x.gives()
 	} else if c.Version == 0 && (c.ActivateAt != nil || c.DeactivateAt != nil) { // the log names the version: a backup may have another primary one
 		c.Version = old.Primary
-		if x.command, err = EncodeCommand(asGiven(c)); err != nil || len(x.command) > maxRestriction {
+		if x.command, err = EncodeCommand(withoutLogValues(c)); err != nil || len(x.command) > maxRestriction {
 			return invalid("the update is too large for the lifecycle log: split it into several")
 		}
 	}
@@ -362,7 +362,7 @@ func (c UpdateKey) takesRights(k *Key) (UpdateKey, bool) {
 func (c UpdateKey) updated(x *execution, k Key) (Key, []string, error) {
 	var told []string
 	labels, err := changedLabels(k.Labels, c)
-	if err = cmp.Or(err, x.admitsUsers(c.SetLabels...)); err != nil {
+	if err = cmp.Or(err, x.checkUsersLevel(c.SetLabels...)); err != nil {
 		return k, nil, err
 	}
 	if !slices.Equal(labels, k.Labels) {

@@ -37,7 +37,7 @@ func (k MisuseKind) Critical() bool {
 }
 
 // These constants limit the open records. The limits apply to each kind separately, so that a flood of warnings takes no room from
-// critical records. No open record is ever evicted. An attempt that does not fit is counted in a folded record: see Misuse.Fit.
+// critical records. No open record is ever evicted. An attempt that does not fit is counted in a folded record: see Misuse.FoldIfNoRoom.
 const (
 	// MaxOwnMisuses is how many records one identity gets.
 	MaxOwnMisuses = 25
@@ -47,8 +47,8 @@ const (
 
 	// MaxReportedMisuses bounds the records in one ReportMisuse.
 	MaxReportedMisuses = 128
-	// keptAcknowledged is how many acknowledged records are retained, so that a late report of earlier attempts does not reopen them.
-	keptAcknowledged = 256
+	// maxAcknowledged is how many acknowledged records are retained, so that a late report of earlier attempts does not reopen them.
+	maxAcknowledged = 256
 	// RemindAfter is the time after which further attempts raise an open critical record again.
 	RemindAfter = time.Hour
 
@@ -98,8 +98,9 @@ func (m *Misuse) Slot() string {
 	return fmt.Sprintf("%s\n%s\n%s\n%d\n%s\n%t", m.Kind, m.Who, m.Key, m.Version, m.Which, m.Folded)
 }
 
-// Fit returns m unchanged if m has an open record, or if there is room for a new record. Otherwise it returns m as a folded record.
-func (m Misuse) Fit(open iter.Seq[*Misuse]) Misuse {
+// FoldIfNoRoom returns m unchanged if m has an open record, or if there is room for a new record. Otherwise it returns m as a folded
+// record.
+func (m Misuse) FoldIfNoRoom(open iter.Seq[*Misuse]) Misuse {
 	all, own, folded := 0, 0, false
 	for o := range open {
 		if o.Kind != m.Kind {
@@ -177,9 +178,9 @@ func (ms Misuses) Get(id string) (found *Misuse) {
 	return found
 }
 
-// Repeats reports whether attempts would only be counted in a record that is open already.
-func (ms Misuses) Repeats(m Misuse) bool {
-	m = m.Fit(ms.Open(m.Kind))
+// HasOpenRecord reports whether attempts would only be counted in a record that is open already.
+func (ms Misuses) HasOpenRecord(m Misuse) bool {
+	m = m.FoldIfNoRoom(ms.Open(m.Kind))
 	have, has := ms.state.misuses.Get(m.Slot())
 	return has && have.AcknowledgedIndex == 0
 }
@@ -211,17 +212,17 @@ func (c ReportMisuse) apply(x *execution) error {
 		}
 	}
 	for _, m := range c.Seen {
-		if ms := x.state.Misuses(); !ms.Settled(m) && !ms.Settled(m.Fit(ms.Open(m.Kind))) {
-			x.raise(m)
+		if ms := x.state.Misuses(); !ms.Settled(m) && !ms.Settled(m.FoldIfNoRoom(ms.Open(m.Kind))) {
+			x.raiseMisuse(m)
 		}
 	}
 	return nil
 }
 
-// raise adds attempts to their open record, or opens a new record.
-func (x *execution) raise(m Misuse) {
+// raiseMisuse adds attempts to their open record, or opens a new record.
+func (x *execution) raiseMisuse(m Misuse) {
 	now := x.state.now
-	m = m.Fit(x.state.Misuses().Open(m.Kind))
+	m = m.FoldIfNoRoom(x.state.Misuses().Open(m.Kind))
 	m.Last = min(max(m.Last, 1), now)
 	m.First = min(max(m.First, 1), m.Last)
 	slot := m.Slot()
@@ -261,7 +262,7 @@ func (c AcknowledgeMisuse) apply(x *execution) error {
 	m.Acknowledged, m.AcknowledgedIndex = x.state.now, x.index
 	x.state.misuses.Set(m.Slot(), &m)
 	closed := slices.DeleteFunc(x.state.misuses.Values(), func(m *Misuse) bool { return m.AcknowledgedIndex == 0 })
-	if len(closed) > keptAcknowledged {
+	if len(closed) > maxAcknowledged {
 		oldest := slices.MinFunc(closed, func(a, b *Misuse) int { return cmp.Compare(a.AcknowledgedIndex, b.AcknowledgedIndex) })
 		x.state.misuses.Delete(oldest.Slot())
 	}

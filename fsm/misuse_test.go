@@ -30,8 +30,8 @@ func (s *stage) reports(seen ...fsm.Misuse) {
 	}
 }
 
-// hasOpen compares the open records, each as kind, name and count.
-func (s *stage) hasOpen(want ...string) (open []*fsm.Misuse) {
+// wantOpenMisuses compares the open records, each as kind, name and count.
+func (s *stage) wantOpenMisuses(want ...string) (open []*fsm.Misuse) {
 	s.t.Helper()
 	var got []string
 	for m := range s.m.State().Misuses().Open("") {
@@ -47,27 +47,27 @@ func TestMisuseStaysUntilAnotherIdentityAcknowledgesIt(t *testing.T) {
 	s := withKeyAtLevel3(t)
 	early := s.attempt(fsm.DecoyTouched, "eve", "")
 	s.reports(early, early)
-	first := s.hasOpen("decoy-touched eve 2")[0]
+	first := s.wantOpenMisuses("decoy-touched eve 2")[0]
 	s.m = restored(t, snapshot(t, s.m.State()))
 	ack := fsm.AcknowledgeMisuse{ID: first.ID}
 	if r, _ := s.applyEntry(fsm.Entry{Command: ack, Actor: early.Who, RequestID: s.requestID()}); r.Code != fsm.CodeDenied {
 		t.Errorf("eve acknowledges her own: %+v", r)
 	}
-	s.hasOpen("decoy-touched eve 2")
+	s.wantOpenMisuses("decoy-touched eve 2")
 	s.clock = s.clock.Add(fsm.RemindAfter)
 	s.reports(s.attempt(fsm.DecoyTouched, "eve", ""))
-	if again := s.hasOpen("decoy-touched eve 3")[0]; again.ID != first.ID || again.Raised != s.clock {
+	if again := s.wantOpenMisuses("decoy-touched eve 3")[0]; again.ID != first.ID || again.Raised != s.clock {
 		t.Errorf("an attempt after an hour: %+v", again)
 	}
 
 	behind := s.attempt(fsm.DecoyTouched, "eve", "")
 	s.must(ack)
 	s.reports(early)
-	s.hasOpen()
+	s.wantOpenMisuses()
 	s.clock = s.clock.Add(time.Millisecond)
 	behind.Last = s.clock // at a node that has not applied the acknowledgement
 	s.reports(behind)
-	if next := s.hasOpen("decoy-touched eve 1")[0]; next.ID == first.ID {
+	if next := s.wantOpenMisuses("decoy-touched eve 1")[0]; next.ID == first.ID {
 		t.Error("an attempt after the acknowledgement has the old id")
 	}
 }
@@ -117,7 +117,7 @@ func TestMalformedReportsOfMisuse(t *testing.T) {
 			t.Errorf("%s: %+v", name, r)
 		}
 	}
-	s.hasOpen()
+	s.wantOpenMisuses()
 	odd := s.attempt(fsm.DecoyTouched, "eve", "")
 	odd.Detail = "\xff\x1b" + strings.Repeat("é\n", 999)
 	s.reports(odd.Cleaned())
@@ -126,17 +126,17 @@ func TestMalformedReportsOfMisuse(t *testing.T) {
 func TestAWalletsLimitsRaiseMisuseAtLevel3(t *testing.T) {
 	x := newExchange(t, withoutApproval())
 	x.signs(ether(0, "5", shop), ether(1, "5", shop), ether(2, "5", shop), ether(3, "5", shop))
-	x.hasOpen()
+	x.wantOpenMisuses()
 	x.wait(aDay)
 	x.raiseTo(3)
 	x.signs(ether(4, "5", shop), ether(5, "5", shop), ether(6, "5", shop), ether(7, "0.999999999999999999", shop))
-	x.hasOpen()
+	x.wantOpenMisuses()
 	x.signs(ether(8, "0.000000000000000001", shop), ether(9, "1", shop))
-	if m := x.hasOpen("limit-nearly-spent app 1")[0]; m.Detail != "it has spent 16 of its limit of 20 ETH to any address on chain 1" {
+	if m := x.wantOpenMisuses("limit-nearly-spent app 1")[0]; m.Detail != "it has spent 16 of its limit of 20 ETH to any address on chain 1" {
 		t.Error(m.Detail)
 	}
 	x.signs(ether(10, "3", shop), dollars(11, "800", shop, fsm.NoAllowance))
-	x.hasOpen("limit-exhausted app 1", "limit-nearly-spent app 1", "limit-nearly-spent app 1")
+	x.wantOpenMisuses("limit-exhausted app 1", "limit-nearly-spent app 1", "limit-nearly-spent app 1")
 }
 
 func TestAUsageLimitRaisesMisuseByWhatIsSpent(t *testing.T) {
@@ -147,19 +147,19 @@ func TestAUsageLimitRaisesMisuseByWhatIsSpent(t *testing.T) {
 		t.Helper()
 		seq++
 		opened := s.must(fsm.ReserveUse{Node: "n1", Boot: "n1-1", Key: id, Seq: seq, Need: operations(reserved)}).Index
-		if got := s.m.State().Ledger().Unsettled(id); got != unsettled {
+		if got := s.m.State().Ledger().MayHaveCrossedLimit(id); got != unsettled {
 			t.Errorf("with %d in hand: unsettled is %t", reserved, got)
 		}
 		s.must(fsm.ReturnUse{Node: "n1", Boot: "n1-1", Blocks: []fsm.UsedBlock{{Key: id, Opened: opened, Used: operations(used), By: by}}})
 	}
 	spend(70, 70, false)
 	spend(15, 9, true)
-	s.hasOpen()
+	s.wantOpenMisuses()
 	spend(1, 1, true)
 	spend(19, 19, false)
-	s.hasOpen("limit-nearly-spent app 1")
+	s.wantOpenMisuses("limit-nearly-spent app 1")
 	spend(1, 1, true)
-	s.hasOpen("limit-exhausted app 1", "limit-nearly-spent app 1")
+	s.wantOpenMisuses("limit-exhausted app 1", "limit-nearly-spent app 1")
 }
 
 func TestADecoyMarkLeavesNoTraceOfItsKey(t *testing.T) {

@@ -31,8 +31,8 @@ func fullnessOf(spent, limit *big.Int) fullness {
 	return ample
 }
 
-// raiseLimit raises a record of misuse if the entry has taken a limit to a higher fullness.
-func (x *execution) raiseLimit(before, after fullness, m Misuse) {
+// raiseLimitMisuse raises a record of misuse if the entry has taken a limit to a higher fullness.
+func (x *execution) raiseLimitMisuse(before, after fullness, m Misuse) {
 	if after <= before || !x.state.Misuses().Recorded() {
 		return
 	}
@@ -40,7 +40,7 @@ func (x *execution) raiseLimit(before, after fullness, m Misuse) {
 		m.Kind = LimitExhausted
 	}
 	m.First, m.Last, m.Count = x.state.now, x.state.now, 1
-	x.raise(m.Cleaned())
+	x.raiseMisuse(m.Cleaned())
 }
 
 // fullness returns how far the limit would be spent after the further amount. Of operations and bytes, the fuller counts.
@@ -59,14 +59,14 @@ func (x *execution) noteSpent(k *Key, before, after Use, by Actor) {
 	for i, is := range x.state.Ledger().allowances(k, &after, 0) {
 		if from, to := was[i].fullness(Amount{}), is.fullness(Amount{}); to > from {
 			detail := fmt.Sprintf("it has spent %s of its usage limit (%s)", is.spent.needs(), is.limit)
-			x.raiseLimit(from, to, Misuse{Who: by, Key: k.Name, Detail: detail})
+			x.raiseLimitMisuse(from, to, Misuse{Who: by, Key: k.Name, Detail: detail})
 		}
 	}
 }
 
-// Unsettled reports whether the uses that nodes have reserved may have taken a key's limit to 80 % or 100 %. The nodes then report
-// what they have spent without delay.
-func (l Ledger) Unsettled(id KeyID) bool {
+// MayHaveCrossedLimit reports whether the uses that nodes have reserved may have taken a key's limit to 80 % or 100 %. The nodes then
+// report what they have spent without delay.
+func (l Ledger) MayHaveCrossedLimit(id KeyID) bool {
 	k := l.state.KeyRecordByID(id)
 	if k == nil || !l.state.Misuses().Recorded() {
 		return false
@@ -89,14 +89,14 @@ func (d *decision) noteLimits(x *execution) {
 		what := "in fees"
 		if use.To != nil {
 			l = &Limit{Asset: use.Asset, To: use.To}
-			what = "to " + l.group()
+			what = "to " + l.describeDestinations()
 		}
 		if use.PerPeriod == "" {
 			continue
 		}
 		a, _ := d.chain.assetNamed(use.Asset)
-		id, limit := d.wallet.total(use.ChainID, l), use.PerPeriod.units(a.Decimals)
-		x.raiseLimit(fullnessOf(d.state.windows.total(id), limit), fullnessOf(use.Spent.units(a.Decimals), limit), Misuse{
+		id, limit := d.wallet.totalID(use.ChainID, l), use.PerPeriod.units(a.Decimals)
+		x.raiseLimitMisuse(fullnessOf(d.state.windows.total(id), limit), fullnessOf(use.Spent.units(a.Decimals), limit), Misuse{
 			Who: x.entry.Actor, Key: d.Name, Which: strings.TrimPrefix(id, string(d.Name)), Action: string(d.op),
 			Credential: x.entry.Credential.Serial,
 			Detail: fmt.Sprintf("it has spent %s of its limit of %s %s %s on %s", use.Spent, use.PerPeriod, use.Asset, what,

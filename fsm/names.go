@@ -134,7 +134,7 @@ func (a Access) DeniesAlike(who Who, visit func(map[Scope][]*Grant)) {
 	if len(i.spellings) == 0 || who.Authority() == "" {
 		return
 	}
-	for _, other := range i.spellings[folded(who)] {
+	for _, other := range i.spellings[foldName(who)] {
 		if other == who {
 			continue
 		}
@@ -161,7 +161,7 @@ func (i *accessIndex) indexDenies(a Access) {
 	i.spellings = map[string][]Who{}
 	i.groupDenies = map[string]map[Scope][]*Grant{}
 	note := func(who Who) {
-		if lower := folded(who); who.Authority() != "" && !slices.Contains(i.spellings[lower], who) {
+		if lower := foldName(who); who.Authority() != "" && !slices.Contains(i.spellings[lower], who) {
 			i.spellings[lower] = append(i.spellings[lower], who)
 		}
 	}

@@ -159,13 +159,13 @@ func (k *Key) ObjectState(now Time) KeyState {
 // that it can no longer fetch. So an active object shows as deactivated while it is suspended, locked down or held.
 func (s *State) ShownState(k *Key, now Time) KeyState {
 	state := k.ObjectState(now)
-	if state == StateActive && s.objectStopped(k) {
+	if state == StateActive && s.isObjectStopped(k) {
 		return StateDeactivated
 	}
 	return state
 }
 
-func (s *State) objectStopped(k *Key) bool {
+func (s *State) isObjectStopped(k *Key) bool {
 	return k.stopped() || s.cluster.Lockdown(k) != nil || s.cluster.Hold.Holds(k)
 }
 
@@ -193,7 +193,7 @@ const termSize = 16
 
 var everyObject = strings.Repeat("\x00", termSize)
 
-func (a Attribute) indexed() bool { return a.Name == AttributeName || a.Name == AttributeGroup }
+func (a Attribute) isIndexed() bool { return a.Name == AttributeName || a.Name == AttributeGroup }
 
 func (a Attribute) term() string {
 	sum := sha256.Sum256(slices.Concat([]byte(a.Name), a.Value))
@@ -209,13 +209,13 @@ func scheduledTerm(term string) string {
 // objectTerms lists the terms under which the index has a key.
 func (k *Key) objectTerms() (terms []string) {
 	switch {
-	case k.located():
+	case k.isLocatable():
 		terms = append(terms, everyObject)
 		if k.Object.Identifier != "" {
 			terms = append(terms, identifierTerm(k.Object.Identifier))
 		}
 		for _, a := range k.Object.Attributes {
-			if a.indexed() {
+			if a.isIndexed() {
 				terms = append(terms, a.term())
 			}
 		}
@@ -229,8 +229,8 @@ func (k *Key) objectTerms() (terms []string) {
 	return terms
 }
 
-// located reports whether Locate returns the key: it is an object that is not hidden, destroyed, or scheduled for destruction.
-func (k *Key) located() bool {
+// isLocatable reports whether Locate returns the key: it is an object that is not hidden, destroyed, or scheduled for destruction.
+func (k *Key) isLocatable() bool {
 	return k.Object != nil && k.Object.DestroyedAt.IsZero() && k.hasMaterial() && !k.PrimaryVersion().State.Doomed()
 }
 

@@ -21,8 +21,8 @@ func newObject(known string, attributes ...fsm.Attribute) fsm.CreateObject {
 	}}
 }
 
-// finds demands the objects of a filter, also after a snapshot, from which the index is rebuilt.
-func (s *stage) finds(f fsm.ObjectFilter, known ...string) {
+// wantObjectsFound demands the objects of a filter, also after a snapshot, from which the index is rebuilt.
+func (s *stage) wantObjectsFound(f fsm.ObjectFilter, known ...string) {
 	s.t.Helper()
 	var want []fsm.KeyName
 	for _, one := range known {
@@ -44,7 +44,7 @@ func objectsWith(attributes ...fsm.Attribute) fsm.ObjectFilter {
 	return fsm.ObjectFilter{Attributes: attributes}
 }
 
-func (s *stage) objectIs(known string, want fsm.KeyState) {
+func (s *stage) wantObjectState(known string, want fsm.KeyState) {
 	s.t.Helper()
 	if got := s.m.State().KeyRecord(objectKey(known)).ObjectState(s.clock); got != want {
 		s.t.Errorf("%s is %s, want %s", known, got, want)
@@ -79,12 +79,12 @@ func TestObjectsAreFound(t *testing.T) {
 	s.must(newObject("b", objectNamed("same")))
 	s.must(changed(newObject("neighbour", objectNamed("same")), func(c *fsm.CreateObject) { c.Folder = "kmip/db2" }))
 	s.must(aesKey("kmip/db/plain", fsm.DerivationNone))
-	s.finds(fsm.ObjectFilter{}, "a", "b")
-	s.finds(objectsWith(objectNamed("same")), "a", "b")
-	s.finds(objectsWith(group), "a")
-	s.finds(fsm.ObjectFilter{From: s.clock}, "b")
-	s.finds(fsm.ObjectFilter{Until: opening, Bits: 256, UsageMask: 4, State: fsm.StatePreActive}, "a")
-	s.finds(fsm.ObjectFilter{Type: fsm.SecretData})
+	s.wantObjectsFound(fsm.ObjectFilter{}, "a", "b")
+	s.wantObjectsFound(objectsWith(objectNamed("same")), "a", "b")
+	s.wantObjectsFound(objectsWith(group), "a")
+	s.wantObjectsFound(fsm.ObjectFilter{From: s.clock}, "b")
+	s.wantObjectsFound(fsm.ObjectFilter{Until: opening, Bits: 256, UsageMask: 4, State: fsm.StatePreActive}, "a")
+	s.wantObjectsFound(fsm.ObjectFilter{Type: fsm.SecretData})
 
 	revision := s.key(objectKey("b")).Object.Revision
 	rename := fsm.UpdateObject{Name: objectKey("b"), Revision: revision, Attributes: []fsm.Attribute{objectNamed("new")}}
@@ -92,40 +92,40 @@ func TestObjectsAreFound(t *testing.T) {
 		t.Errorf("%+v: %v", r, events)
 	}
 	s.turnsDown(rename, fsm.CodeVersionConflict, "read it again")
-	s.finds(objectsWith(objectNamed("same")), "a")
-	s.finds(objectsWith(objectNamed("new")), "b")
+	s.wantObjectsFound(objectsWith(objectNamed("same")), "a")
+	s.wantObjectsFound(objectsWith(objectNamed("new")), "b")
 }
 
 func TestTheLifeOfAnObject(t *testing.T) {
 	s, name := clusterAtLevel2(t), objectKey("o")
 	s.must(newObject("o"))
 	s.must(fsm.UpdateObject{Name: name, ActivateAt: s.clock.Add(time.Hour)})
-	s.objectIs("o", fsm.StatePreActive)
+	s.wantObjectState("o", fsm.StatePreActive)
 	s.must(fsm.UpdateObject{Name: name, Activate: true, DeactivateAt: s.clock.Add(aDay)})
-	s.objectIs("o", fsm.StateActive)
+	s.wantObjectState("o", fsm.StateActive)
 	s.turnsDown(fsm.UpdateObject{Name: name, Activate: true}, fsm.CodeState, "only a pre-active one")
 	s.turnsDown(fsm.UpdateObject{Name: name, Attributes: []fsm.Attribute{{}}}, fsm.CodeInvalid, "needs a name")
 	s.turnsDown(fsm.DestroyObject{Name: name}, fsm.CodeState, "revoke it before")
 	s.turnsDown(fsm.RestoreObject{Name: name}, fsm.CodeState, "nothing to restore")
 	s.clock = s.clock.Add(aDay)
-	s.objectIs("o", fsm.StateDeactivated)
+	s.wantObjectState("o", fsm.StateDeactivated)
 	s.turnsDown(fsm.UpdateObject{Name: name, ActivateAt: opening}, fsm.CodeState, "deactivation date")
 
 	s.must(fsm.DestroyObject{Name: name})
-	s.objectIs("o", fsm.StateDestroyed)
-	s.finds(fsm.ObjectFilter{})
+	s.wantObjectState("o", fsm.StateDestroyed)
+	s.wantObjectsFound(fsm.ObjectFilter{})
 	s.turnsDown(fsm.DestroyObject{Name: name}, fsm.CodeNotFound, "destroyed by a client")
 	s.turnsDown(fsm.UpdateObject{Name: name}, fsm.CodeNotFound, "destroyed by a client")
 	s.turnsDown(fsm.RestoreObject{Name: name, Reason: "two\nlines"}, fsm.CodeInvalid, "reason")
 	s.must(fsm.RestoreObject{Name: name, Reason: "an old backup"})
-	s.finds(fsm.ObjectFilter{}, "o")
+	s.wantObjectsFound(fsm.ObjectFilter{}, "o")
 
 	s.must(fsm.ChangeKey{Name: name, Action: fsm.ActionCompromise, Reason: "stolen"})
-	s.objectIs("o", fsm.StateCompromised)
+	s.wantObjectState("o", fsm.StateCompromised)
 	s.must(fsm.ChangeKey{Name: name, Action: fsm.ActionDestroy, Reason: "unused"})
 	s.clock = s.clock.Add(400 * aDay)
 	s.must(fsm.ExecuteDue{Due: s.dueOf(string(name), fsm.DueDestroy)})
-	s.finds(fsm.ObjectFilter{})
+	s.wantObjectsFound(fsm.ObjectFilter{})
 	s.turnsDown(fsm.RestoreObject{Name: name}, fsm.CodeNotFound, "cannot be undone")
 	if blob := s.key(name).Versions[0].Blob; len(blob) > 0 {
 		t.Error("the key that opens the secret is still there")
@@ -202,8 +202,8 @@ func TestRekeyMovesTheNames(t *testing.T) {
 	if r := s.must(rekey); r.KeyID != rekey.Next.ID {
 		t.Errorf("%+v", r)
 	}
-	s.finds(objectsWith(objectNamed("n")), "new")
-	s.finds(fsm.ObjectFilter{}, "old", "new")
+	s.wantObjectsFound(objectsWith(objectNamed("n")), "new")
+	s.wantObjectsFound(fsm.ObjectFilter{}, "old", "new")
 	if old, next := s.key(name), s.key(objectKey("new")); old.Object.ReplacedBy != next.ID || next.Object.Replaces != old.ID {
 		t.Errorf("%+v and %+v", old.Object, next.Object)
 	}

@@ -26,7 +26,7 @@ func (c CreateObject) concerns(_ *State, r *Resource) { r.Key, r.Class = nil, Cl
 func (c CreateObject) dated() bool { return !c.Object.DeactivateAt.IsZero() }
 
 func (c CreateObject) apply(x *execution) error {
-	if err := cmp.Or(c.check(x, ClassStandard), x.keepNamesUnique(c.key(), c.Object.Attributes, nil)); err != nil {
+	if err := cmp.Or(c.check(x, ClassStandard), x.checkNamesUnique(c.key(), c.Object.Attributes, nil)); err != nil {
 		return err
 	}
 	c.add(x, Key{Class: ClassStandard})
@@ -156,14 +156,14 @@ func (c RekeyObject) apply(x *execution) error {
 		return err
 	case c.Next.Folder != c.Name.Folder():
 		return invalid("a replacement belongs in the folder of the object that it replaces")
-	case x.state.objectStopped(&old): // a replacement would make the stopped object's name work again
+	case x.state.isObjectStopped(&old): // a replacement would make the stopped object's name work again
 		return refuse(CodeState, "object %s is suspended or held, and cannot be replaced until an officer lifts that", c.Name)
 	}
 	var had []Attribute
-	if old.located() {
+	if old.isLocatable() {
 		had = old.Object.Attributes
 	}
-	unique := x.keepNamesUnique(old.Name, c.Next.Object.Attributes, had)
+	unique := x.checkNamesUnique(old.Name, c.Next.Object.Attributes, had)
 	if err := cmp.Or(c.Next.check(x, old.Class), unique, x.demand(old.Class, ActionOf(RotateKey{}))); err != nil {
 		return err
 	}
@@ -209,7 +209,7 @@ func (c UpdateObject) apply(x *execution) error {
 	case c.DeactivateAt != was.DeactivateAt && state != StatePreActive && state != StateActive:
 		return refuse(CodeState, "object %s is %s: its deactivation date cannot be changed", c.Name, state)
 	}
-	if err := x.keepNamesUnique(k.Name, c.Attributes, was.Attributes); err != nil {
+	if err := x.checkNamesUnique(k.Name, c.Attributes, was.Attributes); err != nil {
 		return err
 	}
 	if err := k.openBarrier(x); err != nil {
@@ -220,13 +220,13 @@ func (c UpdateObject) apply(x *execution) error {
 	if c.Activate {
 		o.ActivateAt = x.state.now
 	}
-	k.putObject(x, o, Event{Detail: o.changes(was)})
+	k.putObject(x, o, Event{Detail: o.describeChanges(was)})
 	return nil
 }
 
-// changes describes an update for the log. It shows only the values of Name attributes, because a client may put anything that it
+// describeChanges describes an update for the log. It shows only the values of Name attributes, because a client may put anything that it
 // knows into the other attributes.
-func (o Object) changes(was Object) string {
+func (o Object) describeChanges(was Object) string {
 	var changed []string
 	for _, a := range slices.Concat(o.Attributes, was.Attributes) {
 		if !slices.ContainsFunc(o.Attributes, a.equal) || !slices.ContainsFunc(was.Attributes, a.equal) {
@@ -311,7 +311,7 @@ func (c RestoreObject) apply(x *execution) error {
 		return refuse(CodeState, "object %s was not destroyed by a client, so there is nothing to restore", c.Name)
 	}
 	if !k.PrimaryVersion().State.Doomed() { // otherwise the names are checked when the destruction is cancelled
-		err = x.keepNamesUnique(k.Name, k.Object.Attributes, nil)
+		err = x.checkNamesUnique(k.Name, k.Object.Attributes, nil)
 	}
 	if err := cmp.Or(err, ValidReason(c.Reason), x.demand(k.Class, x.deed.Action)); err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 )
 
 // A database that finds two objects under its key's name may refuse to use either. Only objects that Locate returns hold a name, so
-// every command that gives an object a name, or makes Locate return it again, calls keepNamesUnique.
+// every command that gives an object a name, or makes Locate return it again, calls checkNamesUnique.
 
 // MaxObjectFolders bounds the folders that demand unique names.
 const MaxObjectFolders = 10_000
@@ -66,9 +66,9 @@ func (s *State) namesakes(folder string, a Attribute, except KeyName) iter.Seq[*
 	}
 }
 
-// keepNamesUnique refuses a name that an object gains, if its folder demands unique names and another object has that name. has holds
+// checkNamesUnique refuses a name that an object gains, if its folder demands unique names and another object has that name. has holds
 // the object's new attributes, and had holds the attributes under which Locate returns it already.
-func (x *execution) keepNamesUnique(name KeyName, has, had []Attribute) error {
+func (x *execution) checkNamesUnique(name KeyName, has, had []Attribute) error {
 	folder := x.state.UniqueNamesIn(name.Folder())
 	for _, a := range has {
 		if folder == "" || a.Name != AttributeName || slices.ContainsFunc(had, a.sameValue) {
@@ -84,7 +84,7 @@ func (x *execution) keepNamesUnique(name KeyName, has, had []Attribute) error {
 
 // SharesName reports whether Locate returns both this object and another object with the same name in the same folder.
 func (s *State) SharesName(k *Key) bool {
-	if !k.located() {
+	if !k.isLocatable() {
 		return false
 	}
 	for _, a := range k.Object.Attributes {
@@ -132,11 +132,11 @@ func (c RenameObject) apply(x *execution) error {
 		return err
 	}
 	o := *k.Object
-	if o.Attributes, err = c.renamed(x.state, &k); err != nil {
+	if o.Attributes, err = c.renamedAttributes(x.state, &k); err != nil {
 		return err
 	}
-	if k.located() {
-		err = x.keepNamesUnique(k.Name, o.Attributes, k.Object.Attributes)
+	if k.isLocatable() {
+		err = x.checkNamesUnique(k.Name, o.Attributes, k.Object.Attributes)
 	}
 	if err := cmp.Or(err, x.demand(k.Class, x.deed.Action)); err != nil {
 		return err
@@ -144,12 +144,12 @@ func (c RenameObject) apply(x *execution) error {
 	if err := k.openBarrier(x); err != nil {
 		return err
 	}
-	k.putObject(x, o, Event{Reason: c.Reason, Detail: o.changes(*k.Object)})
+	k.putObject(x, o, Event{Reason: c.Reason, Detail: o.describeChanges(*k.Object)})
 	return nil
 }
 
-// renamed returns the object's next attributes. An officer never creates a duplicate, whatever the folder allows.
-func (c RenameObject) renamed(s *State, k *Key) ([]Attribute, error) {
+// renamedAttributes returns the object's next attributes. An officer never creates a duplicate, whatever the folder allows.
+func (c RenameObject) renamedAttributes(s *State, k *Key) ([]Attribute, error) {
 	const text = 7 // TTLV item type
 	name := Attribute{Name: AttributeName, Type: text, Value: []byte(c.To)}
 	if c.To == "" {
@@ -169,7 +169,7 @@ func (c RenameObject) AtLevel(s *State) (Command, Result) {
 	if s.FeatureLevel() >= objectRepairLevel || k == nil || k.Object == nil {
 		return c, Result{}
 	}
-	all, err := c.renamed(s, k)
+	all, err := c.renamedAttributes(s, k)
 	if err != nil {
 		return nil, refused(err, s.applied)
 	}
@@ -191,13 +191,13 @@ func (c ChangeKey) checkObject(x *execution, k Key) error {
 	if c.Action != ActionCancelDestroy || k.Object == nil || !k.Object.DestroyedAt.IsZero() {
 		return nil
 	}
-	return x.keepNamesUnique(k.Name, k.Object.Attributes, nil)
+	return x.checkNamesUnique(k.Name, k.Object.Attributes, nil)
 }
 
-// revived returns an object's version with its deactivation undone when its destruction is cancelled, because the destruction
+// reactivateObject returns an object's version with its deactivation undone when its destruction is cancelled, because the destruction
 // required the deactivation. An object cannot be rotated, and some databases start only on an active key. A suspension stays, and so
 // does a compromise.
-func (c ChangeKey) revived(x *execution, k *Key, v KeyVersion) KeyVersion {
+func (c ChangeKey) reactivateObject(x *execution, k *Key, v KeyVersion) KeyVersion {
 	if c.Action != ActionCancelDestroy || k.Object == nil || v.State != StateDeactivated || x.state.FeatureLevel() < objectRepairLevel {
 		return v
 	}

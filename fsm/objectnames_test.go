@@ -36,7 +36,7 @@ func TestNoCommandBringsADuplicateIntoAUniqueFolder(t *testing.T) {
 	s.must(fsm.UpdateObject{Name: objectKey("hidden"), Attributes: []fsm.Attribute{n}, Activate: true}) // it gains no name
 	s.must(s.m.State().HideObject(objectKey("hidden"), "stray"))
 	s.changeObject("doomed", fsm.ActionDeactivate, fsm.ActionDestroy)
-	s.finds(objectsWith(n), "kept")
+	s.wantObjectsFound(objectsWith(n), "kept")
 	if got := s.m.State().FoldersWithDuplicates(); got != nil {
 		t.Error(got)
 	}
@@ -62,7 +62,7 @@ func TestNoCommandBringsADuplicateIntoAUniqueFolder(t *testing.T) {
 	s.changeObject("doomed", fsm.ActionCancelDestroy)
 	s.must(fsm.SetObjectFolder{Folder: "kmip/db"})
 	s.must(newObject("new", n))
-	s.finds(objectsWith(n), "next", "new")
+	s.wantObjectsFound(objectsWith(n), "next", "new")
 }
 
 func TestWhatACancelledDestructionLeaves(t *testing.T) {
@@ -80,16 +80,16 @@ func TestWhatACancelledDestructionLeaves(t *testing.T) {
 		s := c.start(t)
 		s.must(changed(newObject("o"), func(c *fsm.CreateObject) { c.Object.ActivateAt = opening }))
 		s.changeObject("o", append(c.before, fsm.ActionDestroy)...)
-		s.finds(fsm.ObjectFilter{})
+		s.wantObjectsFound(fsm.ObjectFilter{})
 		_, events := s.apply(fsm.ChangeKey{Name: objectKey("o"), Action: fsm.ActionCancelDestroy})
 		if got := s.key(objectKey("o")).PrimaryVersion().State; got != c.want || events[0].To != got.String() {
 			t.Errorf("after %v it is %s, and the log has %v", c.before, got, events)
 		}
-		s.finds(fsm.ObjectFilter{}, "o")
+		s.wantObjectsFound(fsm.ObjectFilter{}, "o")
 		if c.want == fsm.StateSuspended {
-			s.finds(fsm.ObjectFilter{State: fsm.StateActive})
+			s.wantObjectsFound(fsm.ObjectFilter{State: fsm.StateActive})
 			s.changeObject("o", fsm.ActionResume)
-			s.finds(fsm.ObjectFilter{State: fsm.StateActive}, "o")
+			s.wantObjectsFound(fsm.ObjectFilter{State: fsm.StateActive}, "o")
 		}
 	}
 }
@@ -106,7 +106,7 @@ func TestBelowLevel3AClientsCommandsRemoveADuplicate(t *testing.T) {
 	rename, _ := fsm.RenameObject{Name: objectKey("renamed"), To: "stray"}.AtLevel(s.m.State())
 	s.must(rename)
 	s.must(s.m.State().HideObject(objectKey("hidden"), "stray"))
-	s.finds(objectsWith(objectNamed("n")), "kept")
+	s.wantObjectsFound(objectsWith(objectNamed("n")), "kept")
 }
 
 func importedObject(identifier string, attributes ...fsm.Attribute) fsm.ImportObject {

@@ -82,9 +82,9 @@ func (ps Passkeys) RequestPage(id string) string {
 	}
 }
 
-// standing returns a test of whether a member can hold a passkey now: their certificate is valid, or their provider is trusted and
-// they are not denied.
-func (as Approvals) standing() func(Member) bool {
+// canHoldPasskeyFunc returns a test of whether a member can hold a passkey now: their certificate is valid, or their provider is trusted
+// and they are not denied.
+func (as Approvals) canHoldPasskeyFunc() func(Member) bool {
 	valid, foreign := as.validOrigins(), as.state.Foreign()
 	return func(m Member) bool {
 		a := foreign.Authority(m.Who.Authority())
@@ -101,7 +101,7 @@ func (as Approvals) standing() func(Member) bool {
 // is used.
 func (ps Passkeys) Seats(who Actor, shown Credential) (holder Member, groups []string) {
 	own, byCertificate := ps.state.Approvals().recorded(who, shown.Serial, shown.Key)
-	stands, name := ps.state.Approvals().standing(), WhoOf(who)
+	stands, name := ps.state.Approvals().canHoldPasskeyFunc(), WhoOf(who)
 	for _, g := range ps.state.Access().Groups() {
 		for _, m := range g.Members {
 			if m.Who == name && (!byCertificate || m == own) && (groups == nil || m == holder) && stands(m) {
@@ -121,12 +121,12 @@ type AddPasskey struct {
 func (c AddPasskey) terms() []Term {
 	p := c.Passkey
 	all := []Term{{"holder", p.Holder.Who}, {"passkey", p.ID()}, {"name", p.Name}, {"groups", joined(p.Groups)}}
-	return append(appendSet(all, "certificate", p.Holder.Origin), Term{"address", p.Address})
+	return append(appendIfSet(all, "certificate", p.Holder.Origin), Term{"address", p.Address})
 }
 
 func (c AddPasskey) apply(x *execution) error {
 	p, as := c.Passkey, x.state.Approvals()
-	if err := cmp.Or(p.check(x), p.fresh(x.state)); err != nil {
+	if err := cmp.Or(p.check(x), p.checkNew(x.state)); err != nil {
 		return err
 	}
 	const why = "anyone who has this passkey can approve as its holder: ask the holder for its id, in person or by telephone"
@@ -168,8 +168,8 @@ func (p *Passkey) check(x *execution) error {
 		validText("the name", p.Name, maxShort))
 }
 
-// fresh refuses a passkey that is recorded already, is the holder's second factor, is compromised, or would exceed a limit.
-func (p *Passkey) fresh(s *State) error {
+// checkNew refuses a passkey that is recorded already, is the holder's second factor, is compromised, or would exceed a limit.
+func (p *Passkey) checkNew(s *State) error {
 	ps := s.Passkeys()
 	switch _, taken := s.passkeys.Get(p.ID()); {
 	case taken:
@@ -194,12 +194,12 @@ type RevokePasskeys struct {
 
 func (c RevokePasskeys) holder(s *State) Actor { return c.Who.Actor(s.cluster.ID) }
 
-func (c RevokePasskeys) names(p *Passkey) bool {
+func (c RevokePasskeys) selects(p *Passkey) bool {
 	return p.Holder.Who.Alike(c.Who) && (c.ID == "" || p.ID() == c.ID)
 }
 
 func (c RevokePasskeys) apply(x *execution) error {
-	if !slices.ContainsFunc(x.state.Passkeys().All(), c.names) {
+	if !slices.ContainsFunc(x.state.Passkeys().All(), c.selects) {
 		return refuse(CodeNotFound, "%s has no such passkey; see conclave passkey list", clip(string(c.Who)))
 	}
 	if err := ValidReason(c.Reason); err != nil {
@@ -208,12 +208,12 @@ func (c RevokePasskeys) apply(x *execution) error {
 	if err := x.restrictAll(); err != nil {
 		return err
 	}
-	x.revokePasskeys(c.names, c.Reason)
+	x.revokePasskeys(c.selects, c.Reason)
 	return nil
 }
 
 func (c RevokePasskeys) replay(r *restore) Taken {
-	if !slices.ContainsFunc(r.state.Passkeys().All(), c.names) { // the backup may be of a lower feature level
+	if !slices.ContainsFunc(r.state.Passkeys().All(), c.selects) { // the backup may be of a lower feature level
 		return Taken{}
 	}
 	return r.repeat(clusterSubject, c)
@@ -241,8 +241,9 @@ func (x *execution) revokePasskeysOf(revoked []Certificate) {
 	}, "a certificate of its holder was revoked")
 }
 
-// unseatPasskeys removes a group from the passkeys of the members who have left it, and revokes a passkey that loses its last group.
-func (x *execution) unseatPasskeys(g *Group) {
+// removeGroupFromPasskeys removes a group from the passkeys of the members who have left it, and revokes a passkey that loses its last
+// group.
+func (x *execution) removeGroupFromPasskeys(g *Group) {
 	for _, p := range x.state.Passkeys().All() {
 		if slices.Contains(p.Groups, g.Name) && !slices.Contains(g.Members, p.Holder) {
 			next := *p

@@ -38,7 +38,7 @@ func (as Approvals) passkeysFor(a Approval, instead *Group) []*Passkey {
 	if a.Passkeys == 0 {
 		return nil
 	}
-	stands := as.standing()
+	stands := as.canHoldPasskeyFunc()
 	return slices.DeleteFunc(as.state.Passkeys().All(), func(p *Passkey) bool {
 		seated := slices.ContainsFunc(p.Groups, func(name string) bool {
 			return slices.Contains(a.Groups, name) && slices.Contains(as.members(Approval{Groups: []string{name}}, instead), p.Holder)
@@ -64,8 +64,8 @@ func (as Approvals) capacity(a Approval, instead *Group, without Who) int {
 // Capacity returns the largest number of approvals that a rule can get now.
 func (as Approvals) Capacity(a Approval) int { return as.capacity(a, nil, "") }
 
-// seatedByProvider reports whether a provider's user approves for a rule with a passkey. No administrator chooses such a name.
-func (as Approvals) seatedByProvider(a Approval, who Actor) bool {
+// isProviderUserWithPasskey reports whether a provider's user approves for a rule with a passkey. No administrator chooses such a name.
+func (as Approvals) isProviderUserWithPasskey(a Approval, who Actor) bool {
 	theirs := func(p *Passkey) bool { return p.Holder.Who == WhoOf(who) }
 	return who.Role() == RoleForeign && slices.ContainsFunc(as.passkeysFor(a, nil), theirs)
 }
@@ -121,34 +121,35 @@ func (c DecideRequest) checkAssertion(x *execution, r *ChangeRequest) error {
 	return nil
 }
 
-// withPasskey decides an open request. The event has the whole assertion, so an auditor can verify it from the log alone.
-func (c DecideRequest) withPasskey(x *execution, r *ChangeRequest) error {
+// decideWithPasskey decides an open request. The event has the whole assertion, so an auditor can verify it from the log alone.
+func (c DecideRequest) decideWithPasskey(x *execution, r *ChangeRequest) error {
 	if err := c.checkAssertion(x, r); err != nil {
 		return err
 	}
 	a := c.Passkey
-	told := Event{Subject: r.subject(), SubjectID: r.ID(), To: "approved", Reason: c.Reason, Detail: fmt.Sprintf(
+	event := Event{Subject: r.subject(), SubjectID: r.ID(), To: "approved", Reason: c.Reason, Detail: fmt.Sprintf(
 		"passkey=%s key=%x signature=%x authenticator_data=%x client_data=%x",
 		passkeyID(a.Key), a.Key, a.Signature, a.AuthenticatorData, a.ClientData)}
 	if !c.Approve {
-		told.To = RequestRejected
-		x.emit(told)
+		event.To = RequestRejected
+		x.emit(event)
 		r.end(x, RequestRejected, c.Reason)
 		return nil
 	}
 	next := *r
 	next.Consents = slices.DeleteFunc(slices.Clone(r.Consents), func(have Consent) bool { return have.By == x.entry.Actor })
 	next.Consents = append(next.Consents, Consent{By: x.entry.Actor, Passkey: a, At: x.state.now})
-	if err := x.state.Approvals().gains(r, &next, WhoOf(x.entry.Actor)); err != nil {
+	if err := x.state.Approvals().checkApprovalCounts(r, &next, WhoOf(x.entry.Actor)); err != nil {
 		return err
 	}
 	x.state.changeRequests.Set(r.ID(), &next)
-	x.emit(told)
+	x.emit(event)
 	return nil
 }
 
-// gains refuses an approval with a passkey if it would not count, or if it would replace an approval by the same person that counts.
-func (as Approvals) gains(r, next *ChangeRequest, who Who) error {
+// checkApprovalCounts refuses an approval with a passkey if it would not count, or if it would replace an approval by the same person that
+// counts.
+func (as Approvals) checkApprovalCounts(r, next *ChangeRequest, who Who) error {
 	counts := func(in *ChangeRequest) bool {
 		return slices.ContainsFunc(in.Needs, func(a Approval) bool { return slices.ContainsFunc(as.Counted(in, a), who.samePerson) })
 	}
@@ -164,8 +165,8 @@ func (as Approvals) gains(r, next *ChangeRequest, who Who) error {
 	return nil
 }
 
-// Outstanding lists the people whose approval of a request could still count for a rule.
-func (as Approvals) Outstanding(r *ChangeRequest, a Approval) []Who {
+// OutstandingApprovers lists the people whose approval of a request could still count for a rule.
+func (as Approvals) OutstandingApprovers(r *ChangeRequest, a Approval) []Who {
 	have, ownProgram := as.Counted(r, a), Approval{Groups: a.Groups}
 	if a.Passkeys > 0 && len(have)-len(as.Counted(r, ownProgram)) == int(a.Passkeys) {
 		a = ownProgram

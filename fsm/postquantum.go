@@ -120,14 +120,14 @@ func (s *State) knownRecipient(who Custodian) string {
 	return ""
 }
 
-// introduces reports whether the command publishes a new custodian's recipient, in a change of the custodians of a post-quantum
+// isFromNewCustodian reports whether the command publishes a new custodian's recipient, in a change of the custodians of a post-quantum
 // master key.
-func (c CommitEntropy) introduces(s *State) bool {
+func (c CommitEntropy) isFromNewCustodian(s *State) bool {
 	m, _ := s.Master()
 	return c.purpose(s) == PurposeCustodians && m.PostQuantum()
 }
 
-func (c CommitEntropy) introduce(x *execution) error {
+func (c CommitEntropy) recordNewRecipient(x *execution) error {
 	open, err := x.inPhase(c.Ceremony, PurposeCustodians, PhaseAcknowledge)
 	if err != nil {
 		return err
@@ -144,8 +144,8 @@ func (c CommitEntropy) introduce(x *execution) error {
 	return nil
 }
 
-// Undealt lists the custodians whose shares the published deal lacks.
-func (c Ceremony) Undealt() (all []EntropyCommitment) {
+// CustodiansWithoutShare lists the custodians whose shares the published deal lacks.
+func (c Ceremony) CustodiansWithoutShare() (all []EntropyCommitment) {
 	if c.Phase != PhaseAcknowledge || c.Deal == nil {
 		return nil
 	}
@@ -154,8 +154,8 @@ func (c Ceremony) Undealt() (all []EntropyCommitment) {
 	})
 }
 
-// complete adds the shares of new custodians to a published deal, and leaves the rest of the deal unchanged.
-func (c PublishDeal) complete(x *execution, open Ceremony) error {
+// addLateShares adds the shares of new custodians to a published deal, and leaves the rest of the deal unchanged.
+func (c PublishDeal) addLateShares(x *execution, open Ceremony) error {
 	if err := checkDealer(open, c.Boot); err != nil {
 		return err
 	}

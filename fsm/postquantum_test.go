@@ -135,7 +135,7 @@ func TestANewcomerGetsAPostQuantumShareAfterTheDeal(t *testing.T) {
 	s.turnsDown(commitment(open, "di", "entropy"), fsm.CodeUnsupported, "too old")
 	s.must(withRecipient(open, "di"))
 	s.must(withRecipient(open, "di"))
-	if undealt := s.ceremony(open.ID).Undealt(); len(undealt) != 1 || undealt[0].Recipient != "age1pq1di" {
+	if undealt := s.ceremony(open.ID).CustodiansWithoutShare(); len(undealt) != 1 || undealt[0].Recipient != "age1pq1di" {
 		t.Errorf("without a share: %+v", undealt)
 	}
 	s.turnsDown(part(1, 3), fsm.CodeInvalid, "already has a share")

@@ -53,13 +53,13 @@ func (as Approvals) groupRules() (all []namedRule) {
 		if n := sharing[w.Rules.Approvers]; n > 1 {
 			what += fmt.Sprintf(" and %d more", n-1)
 		}
-		add(as.state.Wallets().approval(w.Rules.Approvers), what)
+		add(as.state.Wallets().approvalRule(w.Rules.Approvers), what)
 	}
 	return all
 }
 
-// originEnds returns, for each origin, the last instant at which one of its certificates can approve. It may be in the past.
-func (as Approvals) originEnds() map[string]Time {
+// expiryByOrigin returns, for each origin, the last instant at which one of its certificates can approve. It may be in the past.
+func (as Approvals) expiryByOrigin() map[string]Time {
 	ends := map[string]Time{}
 	for _, c := range as.state.certificates.Values() {
 		if as.approves(c, c.NotAfter) {
@@ -69,9 +69,9 @@ func (as Approvals) originEnds() map[string]Time {
 	return ends
 }
 
-// at returns a view of the approvals at time t. In it, a member of the rule can approve only if their certificate is still valid at
+// viewAt returns a view of the approvals at time t. In it, a member of the rule can approve only if their certificate is still valid at
 // t.
-func (as Approvals) at(t Time, rule Approval, ends map[string]Time) Approvals {
+func (as Approvals) viewAt(t Time, rule Approval, ends map[string]Time) Approvals {
 	as.assumed = map[string]bool{}
 	for _, m := range as.members(rule, nil) {
 		end, recorded := ends[m.Origin]
@@ -87,7 +87,7 @@ func (as Approvals) QuorumEnds(now Time) (all []QuorumEnd) {
 	if len(rules) == 0 {
 		return nil
 	}
-	ends := as.originEnds()
+	ends := as.expiryByOrigin()
 	for _, rule := range rules {
 		if end := as.quorumEnd(rule, ends, now); len(end.Ending) > 0 {
 			all = append(all, end)
@@ -105,7 +105,7 @@ func (as Approvals) quorumEnd(rule namedRule, ends map[string]Time, now Time) Qu
 	}
 	slices.Sort(dates)
 	i := sort.Search(len(dates), func(i int) bool { // the capacity only falls with time
-		return as.at(dates[i].Add(time.Millisecond), rule.Approval, ends).Capacity(rule.Approval) < int(rule.Quorum)
+		return as.viewAt(dates[i].Add(time.Millisecond), rule.Approval, ends).Capacity(rule.Approval) < int(rule.Quorum)
 	})
 	if i == len(dates) {
 		return QuorumEnd{}

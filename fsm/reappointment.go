@@ -44,7 +44,7 @@ type approverRecords struct {
 	latest map[string]*Certificate
 }
 
-func (as Approvals) records() approverRecords {
+func (as Approvals) approverRecords() approverRecords {
 	as.assumed = as.validOrigins()
 	rs := approverRecords{as, as.groupRules(), map[string]*Certificate{}}
 	for _, rule := range rs.rules {
@@ -76,9 +76,9 @@ func (rs approverRecords) checkExpired(m Member) error {
 	return nil
 }
 
-// reappointable returns the member whom custodians can reappoint under the given name, and the rule that needs them. If asked
+// findReappointable returns the member whom custodians can reappoint under the given name, and the rule that needs them. If asked
 // has an origin, the member must have it too, because groups may know the same name by different certificates.
-func (rs approverRecords) reappointable(asked Member) (Member, Approval, error) {
+func (rs approverRecords) findReappointable(asked Member) (Member, Approval, error) {
 	var refused, unneeded, misnamed error
 	for _, rule := range rs.rules {
 		for _, m := range rs.members(rule.Approval, nil) {
@@ -109,7 +109,7 @@ func (as Approvals) awaitsReappointment(rule Approval, requester Actor) bool {
 	if as.state.FeatureLevel() < reappointmentLevel || as.Capacity(rule) >= int(rule.Quorum) {
 		return false
 	}
-	rs := as.records()
+	rs := as.approverRecords()
 	for _, m := range rs.members(rule, nil) {
 		if rs.checkExpired(m) == nil {
 			rs.assumed[m.Origin] = true
@@ -124,13 +124,13 @@ func (x *execution) checkReappointments(asked []Reappointment) (all []Reappointm
 	if len(asked) > MaxReappointed {
 		return nil, "", invalid("one ceremony can reappoint at most %d approvers", MaxReappointed)
 	}
-	rs := x.state.Approvals().records()
+	rs := x.state.Approvals().approverRecords()
 	var names, keys, operations []string
 	for _, r := range asked {
 		if err := r.check(x, all); err != nil {
 			return nil, "", err
 		}
-		m, rule, err := rs.reappointable(r.member(x.state))
+		m, rule, err := rs.findReappointable(r.member(x.state))
 		if err != nil {
 			return nil, "", err
 		}
@@ -157,9 +157,9 @@ func (r Reappointment) check(x *execution, others []Reappointment) error {
 			return invalid("the requests of %s and %s are for the same approver or key: give one request for each approver", o.Name, c.Name)
 		}
 	}
-	_, custodians := x.state.Custodian(c.Key)
+	_, isCustodianKey := x.state.Custodian(c.Key)
 	certified := slices.ContainsFunc(x.state.certificates.Values(), func(have *Certificate) bool { return have.Key == c.Key })
-	if custodians || certified || x.state.Compromises().Stolen(c.Key) {
+	if isCustodianKey || certified || x.state.Compromises().Stolen(c.Key) {
 		return refuse(CodeExists, "the key in the request of %s has been used before: they must generate a new one "+
 			"(conclave client-cert request)", c.Name)
 	}

@@ -74,7 +74,7 @@ func (b board) credentialForApp() fsm.Command {
 	return fsm.RecordCertificate{Certificate: certificate(fsm.RoleUser, "app", "f1", b.clock)}
 }
 
-func (b board) canApprove(want int) {
+func (b board) wantCapacity(want int) {
 	b.t.Helper()
 	if n := b.m.State().Approvals().Capacity(twoOfficersGrant); n != want {
 		b.t.Fatalf("%d officers can approve, want %d", n, want)
@@ -98,9 +98,9 @@ func TestOneRoundReappointsExpiredApprovers(t *testing.T) {
 	b.by(custodian("ada"), fsm.CodeOK, start)
 	b.must(b.consent(start.ID, "ada"))
 	b.must(b.consent(start.ID, "ada"))
-	b.canApprove(0)
+	b.wantCapacity(0)
 	b.must(b.consent(start.ID, "bo"))
-	b.canApprove(3)
+	b.wantCapacity(3)
 	b.must(b.consent(start.ID, "cy")) // late, to read the certificates
 
 	if id := b.asks(b.credentialForApp()); id != waiting.Request {
@@ -112,7 +112,7 @@ func TestOneRoundReappointsExpiredApprovers(t *testing.T) {
 	b.expect(fsm.CodeCeremony, b.consent(start.ID, "cy"))
 	b.onDay(400) // the administrator's certificate has expired, too
 	b.round(b.reappointing("e", b.olga, b.otto))
-	b.canApprove(2)
+	b.wantCapacity(2)
 }
 
 func TestWhomCustodiansCannotReappoint(t *testing.T) {
@@ -203,7 +203,7 @@ func TestAnAdministratorAloneReappointsNobody(t *testing.T) {
 		forged.Custodian = who
 		b.expect(fsm.CodeDenied, forged)
 	}
-	b.canApprove(1)
+	b.wantCapacity(1)
 	b.expect(fsm.CodeNeedsApproval, b.credentialForApp())
 }
 
@@ -239,7 +239,7 @@ func TestAnAppointedAdministratorInheritsNoOrigin(t *testing.T) {
 	made := certificate(fsm.RoleAdministrator, "olga", "c1", b.clock)
 	made.Origin = b.olga.shown.Serial
 	b.round(fsm.StartAppointment{ID: fsm.CeremonyID(uuid("c")), Nonce: digest("c"), Certificate: made, DER: []byte("certificate")})
-	b.canApprove(0)
+	b.wantCapacity(0)
 }
 
 func TestReappointmentNeedsLevel5(t *testing.T) {
@@ -249,7 +249,7 @@ func TestReappointmentNeedsLevel5(t *testing.T) {
 	b.expect(fsm.CodeConflict, b.credentialForApp())
 	b.must(fsm.RaiseFeatureLevel{Level: 5, Nodes: b.levels(5)})
 	b.round(b.reappointing("c", b.olga, b.omar))
-	b.canApprove(2)
+	b.wantCapacity(2)
 }
 
 func TestAFullTableKeepsTheLastCertificateOfAnApprover(t *testing.T) {
@@ -289,5 +289,5 @@ func TestARestoreRepeatsARevocationButNoReappointment(t *testing.T) {
 	l.order(fsm.RevokeCertificates{Role: fsm.RoleUser, Name: "omar"})
 	restored.expect(fsm.CodeDenied, restored.reappointing("d", b.omar))
 	restored.round(restored.reappointing("d", b.olga, b.otto))
-	restored.canApprove(2)
+	restored.wantCapacity(2)
 }

@@ -44,5 +44,5 @@ func TestAChangeOfTheApproversDoesNotWaitForAReappointment(t *testing.T) {
 	ada := custodian("ada")
 	bo := custodian("bo")
 	b.approved(fsm.ChangeGroup{Name: "officers", Add: []fsm.Member{ada.member(), bo.member()}}, ada, bo)
-	b.canApprove(2)
+	b.wantCapacity(2)
 }

@@ -38,10 +38,10 @@ func (is Issuers) renewalParent(k *Key, now Time, mayMove bool) (Chain, error) {
 	s := is.state
 	r := k.Renewal
 	parent := s.KeyRecord(r.Parent)
-	switch why := is.renewalEnd(k); {
+	switch why := is.renewalEndReason(k); {
 	case why != "":
 		return Chain{}, refuse(CodeState, "%s", why)
-	case s.withheld(k):
+	case s.publicKeysWithheld(k):
 		return Chain{}, refuse(CodeState, "its key is suspended, locked down or held")
 	case parent == nil || parent.Destroyed():
 		return Chain{}, refuse(CodeState, "its parent is not a CA of this cluster")
@@ -51,7 +51,7 @@ func (is Issuers) renewalParent(k *Key, now Time, mayMove bool) (Chain, error) {
 		return Chain{}, refuse(CodeLimit, "its key has reached the limit of versions, or of versions with a certificate")
 	}
 	class := s.Classes().Record(k.Class)
-	if err := r.valid(class); err != nil {
+	if err := r.checkOrder(class); err != nil {
 		return Chain{}, err
 	}
 	own, _ := is.Of(k.Name).Chain(r.Version)
@@ -65,11 +65,11 @@ func (is Issuers) renewalParent(k *Key, now Time, mayMove bool) (Chain, error) {
 	}
 	until := now.Add(r.shortestLife(class))
 	if sameRoot {
-		return current, is.certifies(parent, current, until)
+		return current, is.checkCanCertify(parent, current, until)
 	}
 	// Verifiers may need years to trust a new root, so the CA stays under the old one for as long as it can.
 	for _, former := range slices.Backward(is.Of(parent.Name).Chains) {
-		if former.SameRoot(own) && is.certifies(parent, former, until) == nil {
+		if former.SameRoot(own) && is.checkCanCertify(parent, former, until) == nil {
 			return former, nil
 		}
 	}
@@ -80,11 +80,11 @@ func (is Issuers) renewalParent(k *Key, now Time, mayMove bool) (Chain, error) {
 	if move := DeedOf(SetIssuer{}); len(s.Approvals().For(move, class)) > 0 {
 		return Chain{}, refuse(CodeDenied, "it would move under another root, which needs approval")
 	}
-	return current, is.certifies(parent, current, until)
+	return current, is.checkCanCertify(parent, current, until)
 }
 
-// certifies returns nil if the parent's version with chain c can sign, without an approval, a CA certificate that lasts beyond until.
-func (is Issuers) certifies(parent *Key, c Chain, until Time) error {
+// checkCanCertify returns nil if the parent's version with chain c can sign, without an approval, a CA certificate that lasts beyond until.
+func (is Issuers) checkCanCertify(parent *Key, c Chain, until Time) error {
 	switch p := is.state.Permit(OpIssueCA, parent, *parent.VersionRecord(c.Version), ""); {
 	case !p.Allowed:
 		return refuse(p.Code, "its parent %s cannot sign: %s", parent.Name, p.Message)

@@ -133,9 +133,9 @@ func (s renewing) revokeCA(name fsm.KeyName, v fsm.Version) fsm.Command {
 func TestASuccessorSignsOnlyStatusUntilItTakesOver(t *testing.T) {
 	s := newRenewing(t)
 	s.run(50)
-	s.waitsFor(fsm.DueRenew, fsm.WaitDate)
+	s.wantWait(fsm.DueRenew, fsm.WaitDate)
 	s.run(1)
-	s.waitsFor(fsm.DueActivate, fsm.WaitPublication)
+	s.wantWait(fsm.DueActivate, fsm.WaitPublication)
 	if !s.may(fsm.OpSignStatus, 2) || s.may(fsm.OpIssue, 2) || s.may(fsm.OpIssueCA, 2) {
 		t.Fatal("the successor must sign status, and nothing else")
 	}
@@ -295,10 +295,10 @@ func TestALateRenewalComesBeforeTheEndOfTheOriginatorPeriod(t *testing.T) {
 	s.must(fsm.SetKeyClass{Name: "k", Class: "short", Reason: "r"})
 	s.pass(70 * aDay)
 	s.run(3)
-	s.hasStates(fsm.StateDeactivated, fsm.StateActive)
+	s.wantStates(fsm.StateDeactivated, fsm.StateActive)
 	s.must(fsm.UpdateKey{Name: "k", DeactivateAt: new(s.clock.Add(50 * aDay))})
 	s.run(60)
-	s.hasStates(fsm.StateDeactivated, fsm.StateDeactivated)
+	s.wantStates(fsm.StateDeactivated, fsm.StateDeactivated)
 }
 
 func TestACAStaysUnderItsRootForAsLongAsItCan(t *testing.T) {
@@ -376,7 +376,7 @@ func TestAnUnsealCeremonyRestartsThePublication(t *testing.T) {
 	s.must(start)
 	s.must(fsm.RecordNodeUnsealed{Node: "n2", Boot: "next", Generation: 1, Ceremony: start.ID, Seen: s.index})
 	s.run(1)
-	s.hasStates(fsm.StateActive, fsm.StatePreActive)
+	s.wantStates(fsm.StateActive, fsm.StatePreActive)
 	s.run(1)
-	s.hasStates(fsm.StateActive, fsm.StateActive)
+	s.wantStates(fsm.StateActive, fsm.StateActive)
 }

@@ -17,8 +17,8 @@ const (
 // renewalWait is how long a CA's successor publishes its CRL before it issues.
 func (c *Class) renewalWait() time.Duration { return cmp.Or(c.PublishBefore, defaultRenewalWait) }
 
-// service returns how long a renewed version can issue certificates with the longest lifetime that the CA must offer.
-func (r *Renewal) service(c *Class) time.Duration {
+// servicePeriod returns how long a renewed version can issue certificates with the longest lifetime that the CA must offer.
+func (r *Renewal) servicePeriod(c *Class) time.Duration {
 	return min(r.Life-c.renewalWait(), cmp.Or(c.OriginatorPeriod, r.Life)) - r.Longest
 }
 
@@ -29,15 +29,17 @@ func (r *Renewal) shortestPeriod(c *Class) time.Duration {
 
 func (r *Renewal) shortestService(c *Class) time.Duration { return 2 * r.shortestPeriod(c) }
 
-func (r *Renewal) margin(c *Class) time.Duration {
-	return min(longestRenewalMargin, max(r.service(c), 0)/4)
+func (r *Renewal) safetyMargin(c *Class) time.Duration {
+	return min(longestRenewalMargin, max(r.servicePeriod(c), 0)/4)
 }
 
-// lead returns how long before a version expires its renewal is due.
-func (r *Renewal) lead(c *Class) time.Duration { return r.Longest + r.margin(c) + c.renewalWait() }
+// leadTime returns how long before a version expires its renewal is due.
+func (r *Renewal) leadTime(c *Class) time.Duration {
+	return r.Longest + r.safetyMargin(c) + c.renewalWait()
+}
 
 // shortestLife returns the lifetime of a CA certificate that would be due for renewal as soon as it takes over.
-func (r *Renewal) shortestLife(c *Class) time.Duration { return r.lead(c) + c.renewalWait() }
+func (r *Renewal) shortestLife(c *Class) time.Duration { return r.leadTime(c) + c.renewalWait() }
 
 // renewalDate returns when the next renewal is due. It returns zero if the key has no standing order, if a
 // successor is waiting, or if the key itself ends no later than its issuing version.
@@ -50,7 +52,7 @@ func (k *Key) renewalDate(c *Class) Time {
 	if next.Dates != nil && !max(next.Dates.ActivateAt, next.Dates.PutOff, next.Dates.IssuesAt).IsZero() {
 		return 0
 	}
-	if r.Successor == k.Primary { // the successor takes over in this entry, and followRenewal has not recorded that yet
+	if r.Successor == k.Primary { // the successor takes over in this entry, and updateRenewal has not recorded that yet
 		return 0
 	}
 	v := k.VersionRecord(r.Version)
@@ -62,7 +64,7 @@ func (k *Key) renewalDate(c *Class) Time {
 	if !k.end().IsZero() && !k.end().After(end) {
 		return 0
 	}
-	at := end.Add(-r.lead(c))
+	at := end.Add(-r.leadTime(c))
 	for _, period := range []time.Duration{k.RotateEvery, c.RotateEvery} {
 		if period != 0 {
 			at = min(at, began.Add(max(period, r.shortestPeriod(c))-c.renewalWait()))
@@ -75,7 +77,7 @@ func (k *Key) renewalDate(c *Class) Time {
 func (s Schedule) NextRenewal(k *Key, now Time) (at Time, near bool) {
 	class := s.state.Classes().Record(k.Class)
 	at = k.renewalDate(class)
-	return at, !at.IsZero() && !at.After(now.Add(k.Renewal.margin(class)))
+	return at, !at.IsZero() && !at.After(now.Add(k.Renewal.safetyMargin(class)))
 }
 
 // renewalBlocked reports whether a renewal is near, and the state shows that it cannot happen.

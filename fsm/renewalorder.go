@@ -30,8 +30,8 @@ type Renewal struct {
 	Longest  time.Duration `cbor:"8,keyasint,omitempty"` // the longest lifetime that the CA must be able to give
 }
 
-// Renewing lists the keys that have a standing order, by name.
-func (is Issuers) Renewing() (keys []*Key) {
+// KeysWithRenewal lists the keys that have a standing order, by name.
+func (is Issuers) KeysWithRenewal() (keys []*Key) {
 	for _, name := range is.state.issuers.Keys() {
 		if k := is.state.KeyRecord(name); k != nil && k.Renewal != nil {
 			keys = append(keys, k)
@@ -86,7 +86,7 @@ func (c SetRenewal) basis(s *State) any {
 	if s.KeyRecord(c.Key) == nil {
 		return nil
 	}
-	chain, _ := s.Issuers().Coming(c.Key)
+	chain, _ := s.Issuers().NextChain(c.Key)
 	return chain
 }
 
@@ -97,7 +97,7 @@ func (c SetRenewal) apply(x *execution) error {
 		return err
 	}
 	chain, _ := issuers.Signing(k.Name)
-	coming, _ := issuers.Coming(k.Name)
+	coming, _ := issuers.NextChain(k.Name)
 	switch {
 	case !chain.NotAfter.After(x.state.now):
 		return refuse(CodeState, "key %s has no valid X.509 certificate to renew: give it one first (conclave ca create)", k.Name)
@@ -109,16 +109,16 @@ func (c SetRenewal) apply(x *execution) error {
 	was := k.Renewal
 	k.Renewal = &Renewal{
 		Owner: x.entry.Actor, GivenAt: x.state.now, Parent: issuers.ParentOf(coming), Life: c.Life,
-		Version: chain.Version, NotAfter: chain.NotAfter, Longest: issuers.longestNeeded(k.Name),
+		Version: chain.Version, NotAfter: chain.NotAfter, Longest: issuers.longestNeededLife(k.Name),
 	}
 	if coming.Version != chain.Version {
 		k.Renewal.Successor = coming.Version
 	}
-	if why := issuers.renewalEnd(&k); why != "" {
+	if why := issuers.renewalEndReason(&k); why != "" {
 		return refuse(CodeState, "%s cannot renew itself, because %s: rotate its key, and have it certified (conclave ca create)",
 			k.Name, why)
 	}
-	if err := k.Renewal.valid(x.state.Classes().Record(k.Class)); err != nil {
+	if err := k.Renewal.checkOrder(x.state.Classes().Record(k.Class)); err != nil {
 		return err
 	}
 	if was != nil && was.Owner == x.entry.Actor && was.Life == c.Life {
@@ -145,20 +145,20 @@ func (c SetRenewal) apply(x *execution) error {
 // AdmitsRenewal runs the checks of a standing order that need no key, so that a bad order is refused before a new CA's name is taken.
 func (s *State) AdmitsRenewal(owner Actor, class string, life time.Duration) Result {
 	order := Renewal{Owner: owner, Life: life}
-	if err := order.valid(cmp.Or(s.Classes().Record(class), new(Class))); err != nil {
+	if err := order.checkOrder(cmp.Or(s.Classes().Record(class), new(Class))); err != nil {
 		return refused(err, 0)
 	}
 	return s.Admits(SetRenewal{})
 }
 
-func (r *Renewal) valid(c *Class) error {
+func (r *Renewal) checkOrder(c *Class) error {
 	switch {
 	case r.Owner.Role() == RoleForeign:
 		return invalid("the cluster cannot tell when a user of an identity provider or an external CA has left: " +
 			"give the order with a certificate or an API token of this cluster")
 	case r.Life <= 0 || r.Life > MaxAuthorityLife:
 		return invalid("a CA certificate must last at most 30 years, not %s", r.Life)
-	case r.service(c) < r.shortestService(c):
+	case r.servicePeriod(c) < r.shortestService(c):
 		needed := r.Longest + r.shortestService(c) + c.renewalWait()
 		return invalid("to renew itself, the CA needs a lifetime (--life) and an originator period of at least %d days, "+
 			"or templates with a shorter --max-life", (needed+day-1)/day)
@@ -216,8 +216,8 @@ func (k *Key) logRenewalEnd(x *execution, reason string) {
 	})
 }
 
-// renewalEnd returns why a key's standing order must end, or "" if it can continue. The texts appear in events.
-func (is Issuers) renewalEnd(k *Key) string {
+// renewalEndReason returns why a key's standing order must end, or "" if it can continue. The texts appear in events.
+func (is Issuers) renewalEndReason(k *Key) string {
 	r := k.Renewal
 	if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.CompromisedAt.After(r.GivenAt) }) {
 		return "a version of its key is compromised"
@@ -238,8 +238,8 @@ func (is Issuers) renewalEnd(k *Key) string {
 	return ""
 }
 
-// followRenewals updates the standing orders that the entry's command may have affected.
-func (x *execution) followRenewals() {
+// updateRenewals updates the standing orders that the entry's command may have affected.
+func (x *execution) updateRenewals() {
 	if x.state.FeatureLevel() < FinishedLevel {
 		return
 	}
@@ -249,17 +249,17 @@ func (x *execution) followRenewals() {
 		all = true
 	case ChangeKey:
 		all = c.meaning() == ActionCompromise
-		x.followRenewal(c.Name)
+		x.updateRenewal(c.Name)
 	case ExecuteDue:
-		x.followRenewal(KeyName(c.Subject))
+		x.updateRenewal(KeyName(c.Subject))
 	case SetIssuer, SetTemplate, DeleteTemplate, SetRenewal, UpdateKey, RotateKey, SetKeyClass:
-		x.followRenewal(KeyOf(c))
+		x.updateRenewal(KeyOf(c))
 	case RecordNodeUnsealed:
 		if c.Ceremony != "" && !c.Serving { // the whole cluster may have been sealed, and then it has signed no CRL
 			for _, one := range x.state.Issuers().All() {
 				k := x.state.KeyRecord(one.Key)
 				if k.Renewal != nil || slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.waitsToIssue() }) {
-					x.republish(x.state.now, []KeyName{k.Name})
+					x.restartPublication(x.state.now, []KeyName{k.Name})
 				}
 			}
 		}
@@ -267,15 +267,15 @@ func (x *execution) followRenewals() {
 	if !all {
 		return
 	}
-	for _, k := range x.state.Issuers().Renewing() {
-		if why := x.state.Issuers().renewalEnd(k); why != "" && !x.alone {
+	for _, k := range x.state.Issuers().KeysWithRenewal() {
+		if why := x.state.Issuers().renewalEndReason(k); why != "" && !x.alone {
 			k.endRenewal(x, why)
 		}
 	}
 }
 
-// followRenewal updates the standing order of a key, and then the orders of the CAs above it, whose dates depend on that order.
-func (x *execution) followRenewal(name KeyName) {
+// updateRenewal updates the standing order of a key, and then the orders of the CAs above it, whose dates depend on that order.
+func (x *execution) updateRenewal(name KeyName) {
 	issuers := x.state.Issuers()
 	set, _ := x.entry.Command.(SetIssuer)
 	for range MaxChain { // CAs can certify each other in a circle
@@ -291,18 +291,18 @@ func (x *execution) followRenewal(name KeyName) {
 		k.Renewal = new(was)
 		k.Renewal.Version = chain.Version
 		k.Renewal.NotAfter = chain.NotAfter
-		k.Renewal.Longest = issuers.longestNeeded(name)
+		k.Renewal.Longest = issuers.longestNeededLife(name)
 		if chain.Version == was.Successor {
 			k.Renewal.Successor = 0
 		}
 		installed := set.Key == name && set.Chain != nil
 		switched := chain.Version != was.Version && chain.Version != was.Successor
-		coming, _ := issuers.Coming(name)
+		coming, _ := issuers.NextChain(name)
 		external := was.Parent == "" && issuers.ParentOf(coming) == ""
 		if external && coming.Version != chain.Version {
 			k.Renewal.Successor = coming.Version
 		}
-		switch why := issuers.renewalEnd(&k); {
+		switch why := issuers.renewalEndReason(&k); {
 		case (installed || switched) && !external: // the owner has not agreed to its subject and constraints
 			k.endRenewal(x, "the CA was given another certificate")
 		case why != "" && !x.alone: // a restore replays the end from its own event
@@ -315,12 +315,12 @@ func (x *execution) followRenewal(name KeyName) {
 	}
 }
 
-// longestNeeded is the longest lifetime that a CA's templates allow, or that a CA below it needs for its own renewal.
-func (is Issuers) longestNeeded(name KeyName) (longest time.Duration) {
+// longestNeededLife is the longest lifetime that a CA's templates allow, or that a CA below it needs for its own renewal.
+func (is Issuers) longestNeededLife(name KeyName) (longest time.Duration) {
 	for _, t := range is.Of(name).Templates {
 		longest = max(longest, t.MaxLife)
 	}
-	for _, below := range is.Renewing() {
+	for _, below := range is.KeysWithRenewal() {
 		if r := below.Renewal; r.Parent == name {
 			longest = max(longest, min(r.shortestLife(is.state.Classes().Record(below.Class)), r.Life))
 		}

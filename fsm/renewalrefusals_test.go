@@ -164,7 +164,7 @@ func TestWhenTheNextRenewalIsDue(t *testing.T) {
 		}
 	}
 	s.must(fsm.ChangeKey{Name: "root", Action: fsm.ActionSuspend, Reason: "r"})
-	s.waitsFor(fsm.DueRenew, fsm.WaitDate) // the obstacle may be gone by then
+	s.wantWait(fsm.DueRenew, fsm.WaitDate) // the obstacle may be gone by then
 }
 
 func TestAStandingOrderIsRefusedOrTakenOver(t *testing.T) {

@@ -14,8 +14,8 @@ func (k *Key) agreementEnded(v *KeyVersion) bool {
 
 // reopen lets the given versions process data again after their recipient period or their key agreements have ended, if their
 // present class gives them more time. The versions stay deactivated, and a suspension stays in force.
-func (c ChangeKey) reopen(x *execution, k Key, fit []Version) {
-	for _, n := range fit {
+func (c ChangeKey) reopen(x *execution, k Key, versions []Version) {
+	for _, n := range versions {
 		v, _ := k.Version(n)
 		ended := "agreement=stopped"
 		if v.processingEnded() {
@@ -33,8 +33,8 @@ func (c ChangeKey) reopen(x *execution, k Key, fit []Version) {
 	x.result.KeyID = k.ID
 }
 
-// withinPeriod returns the given versions whose recipient period has not ended in the key's class. It fails if there are none.
-func (k *Key) withinPeriod(x *execution, versions []Version) ([]Version, error) {
+// versionsWithinPeriod returns the given versions whose recipient period has not ended in the key's class. It fails if there are none.
+func (k *Key) versionsWithinPeriod(x *execution, versions []Version) ([]Version, error) {
 	period := x.state.Classes().Record(k.Class).RecipientPeriod
 	var running []Version
 	var end Time

@@ -22,11 +22,11 @@ func withECDHKey(t *testing.T, level uint32) retiring {
 	s.must(fsm.CreateClass{Class: class})
 	s.must(fsm.CreateKey{ID: fsm.KeyID(uuid("k")), Name: "k", Algorithm: "ecdh-p256", Class: class.Name, Material: ownMaterial(1)})
 	s.live(10)
-	s.hasStates(fsm.StateDeactivated)
+	s.wantStates(fsm.StateDeactivated)
 	return s
 }
 
-func (s retiring) agrees(reason string, allowed, exception bool) {
+func (s retiring) wantAgreement(reason string, allowed, exception bool) {
 	s.t.Helper()
 	k := s.m.State().KeyRecord("k")
 	if p := s.m.State().Permit(fsm.OpDerive, k, k.Versions[0], reason); p.Allowed != allowed || p.Exception != exception {
@@ -36,25 +36,25 @@ func (s retiring) agrees(reason string, allowed, exception bool) {
 
 func TestADeactivatedECDHVersionOpensItsDataForTheRecipientPeriod(t *testing.T) {
 	s := withECDHKey(t, 6)
-	s.agrees("", true, false)
+	s.wantAgreement("", true, false)
 	s.must(ofK(fsm.ActionSuspend, 0, "a drill"))
-	s.agrees("", false, false)
+	s.wantAgreement("", false, false)
 	s.must(ofK(fsm.ActionResume, 0, ""))
 	s.live(20)
-	s.agrees("", false, false)
-	s.agrees("an audit", true, true)
+	s.wantAgreement("", false, false)
+	s.wantAgreement("an audit", true, true)
 }
 
 func TestRaisingTheLevelRevivesNoKeyAgreement(t *testing.T) {
 	s := withECDHKey(t, 5)
 	reopen := ofK(fsm.ActionReopen, 1, "its data is needed")
-	s.agrees("", false, false)
+	s.wantAgreement("", false, false)
 	s.turnsDown(reopen, fsm.CodeState, "only a deactivated version")
 	s.pass(time.Hour)
 	s.raiseTo(6)
-	s.agrees("", false, false)
-	s.agrees("an audit", false, false)
+	s.wantAgreement("", false, false)
+	s.wantAgreement("an audit", false, false)
 	s.must(reopen)
-	s.agrees("", true, false)
+	s.wantAgreement("", true, false)
 	s.turnsDown(reopen, fsm.CodeState, "only a deactivated version")
 }

@@ -33,7 +33,7 @@ type Replayed struct {
 
 // MattersToRestore reports whether a restore replays the event's command, or must name the event if its change is lost.
 func (e Event) MattersToRestore() bool {
-	return len(e.Command) > 0 || e.BringsMaterial() || e.outlivesNodes() || e.evidence() != nil
+	return len(e.Command) > 0 || e.BringsMaterial() || e.survivesNewEpoch() || e.evidence() != nil
 }
 
 const (
@@ -41,8 +41,8 @@ const (
 	resetFactor  Action = "factor.reset" // it stops a stolen device, but lets anyone with the credential enrol another
 )
 
-// outlivesNodes reports whether the event records an administrative change that a new epoch would not undo anyway.
-func (e Event) outlivesNodes() bool {
+// survivesNewEpoch reports whether the event records an administrative change that a new epoch would not undo anyway.
+func (e Event) survivesNewEpoch() bool {
 	switch e.Action {
 	case abortCeremony: // the shares that it dealt may still open the master key
 		return true
@@ -78,7 +78,7 @@ func (m *Machine) Replay(now Time, by Actor, lost LostLog) (done Replay, events 
 		for n < len(rest) && rest[n].Index == rest[0].Index && rest[n].Time == rest[0].Time {
 			n++
 		}
-		events, rest = append(events, done.entry(m, now, rest[:n], lost.Sparse)...), rest[n:]
+		events, rest = append(events, done.replayEntry(m, now, rest[:n], lost.Sparse)...), rest[n:]
 	}
 	return done, events, nil
 }
@@ -104,13 +104,13 @@ func (l LostLog) level() (uint32, error) {
 	return level, nil
 }
 
-// entry replays and judges the events of one lost entry, and returns the new events.
-func (done *Replay) entry(m *Machine, now Time, lost []Event, sparse bool) (events []Event) {
+// replayEntry replays and judges the events of one lost entry, and returns the new events.
+func (done *Replay) replayEntry(m *Machine, now Time, lost []Event, sparse bool) (events []Event) {
 	reproduced := map[effect]bool{}
-	missing := func(e Event) bool { return e.outlivesNodes() && !reproduced[e.effect()] && !m.work.accountsFor(e) }
+	missing := func(e Event) bool { return e.survivesNewEpoch() && !reproduced[e.effect()] && !m.work.accountsFor(e) }
 	reported := make([]bool, len(lost))
 	for i, e := range lost {
-		c := e.toReplay()
+		c := e.commandToReplay()
 		if c == nil {
 			continue
 		}
@@ -121,7 +121,7 @@ func (done *Replay) entry(m *Machine, now Time, lost []Event, sparse bool) (even
 		}
 		r.repeatRevocations(lost, sparse)
 		if rules, is := c.(SetWalletRules); is {
-			r.doubtLists(&rules.Rules, done.Lost, sparse)
+			r.noteDoubtfulLists(&rules.Rules, done.Lost, sparse)
 		}
 		for _, again := range r.events {
 			reproduced[again.effect()] = true
@@ -133,7 +133,7 @@ func (done *Replay) entry(m *Machine, now Time, lost []Event, sparse bool) (even
 		switch idle := taken == (Taken{}) && len(r.events)+len(r.reservations) == 0; {
 		case idle && m.work.AddsAccess(e): // the report must not show it as a restriction to repeat
 			done.Lost = append(done.Lost, e)
-		case taken != (Taken{}) || e.outlivesNodes() || e.Action.Urgency() == Routine:
+		case taken != (Taken{}) || e.survivesNewEpoch() || e.Action.Urgency() == Routine:
 			changed := slices.ContainsFunc(r.events, func(e Event) bool { return e.Action != "key.hold" })
 			judged := r.judge(taken, slices.ContainsFunc(lost, missing))
 			done.Commands = append(done.Commands, Replayed{e, judged, changed && !judged.Applied})
@@ -147,15 +147,15 @@ func (done *Replay) entry(m *Machine, now Time, lost []Event, sparse bool) (even
 	return events
 }
 
-// toReplay returns the command that an event carries or describes, or nil.
-func (e Event) toReplay() Command {
+// commandToReplay returns the command that an event carries or describes, or nil.
+func (e Event) commandToReplay() Command {
 	switch evidence := e.evidence(); {
 	case evidence != nil:
 		return *evidence
 	case len(e.Command) > 0:
 		return must(DecodeCommand(e.Command)) // LostLog.level has decoded it
 	case e.Action == ActionOf(SetMount{}):
-		return SetMount{e.mount()}
+		return SetMount{e.mountSettings()}
 	}
 	return nil
 }
@@ -175,8 +175,9 @@ func (r *restore) judge(t Taken, differs bool) Taken {
 	return t
 }
 
-// doubtLists adds a note for each allow list in a wallet's rules that the lost cluster may have replaced by another list of the same name.
-func (r *restore) doubtLists(rules *WalletRules, lost []Event, sparse bool) {
+// noteDoubtfulLists adds a note for each allow list in a wallet's rules that the lost cluster may have replaced by another list of the same
+// name.
+func (r *restore) noteDoubtfulLists(rules *WalletRules, lost []Event, sparse bool) {
 	for _, name := range rules.allowLists() {
 		deleted := func(e Event) bool { return e.Subject == listSubject(name) && e.To == "deleted" }
 		if sparse || slices.ContainsFunc(lost, deleted) {
@@ -212,10 +213,10 @@ func (s *State) accountsFor(e Event) bool {
 	if e.Action == verifyFactor {
 		return s.Factors().Of(e.Actor).Counts()
 	}
-	return e.aboutCredential() && e.To == "revoked" && s.revocationOf(e) == nil
+	return e.isAboutCredential() && e.To == "revoked" && s.revocationOf(e) == nil
 }
 
-func (e Event) aboutCredential() bool {
+func (e Event) isAboutCredential() bool {
 	return slices.Contains([]string{"certificate", "token", "passkey"}, e.Action.On()) && e.SubjectID != ""
 }
 
@@ -234,7 +235,7 @@ func (s *State) revocationOf(e Event) Command {
 // those credentials through a record that the restored state lacks, such as a renewed certificate.
 func (r *restore) repeatRevocations(lost []Event, sparse bool) {
 	for _, e := range lost {
-		if !e.aboutCredential() || e.To != "revoked" {
+		if !e.isAboutCredential() || e.To != "revoked" {
 			continue
 		}
 		if c := r.state.revocationOf(e); c != nil {

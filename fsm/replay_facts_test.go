@@ -59,7 +59,7 @@ func factsOf(s *fsm.State) facts {
 	for w := range s.Wallets().All("") {
 		for _, to := range []string{shop, cold, mallory, haven} {
 			for _, amount := range []string{"1", "4"} {
-				a := s.Wallets().Assess(new(ether(1<<40, amount, to)), s.KeyRecord(w.Key).SignsBy(), web)
+				a := s.Wallets().Assess(new(ether(1<<40, amount, to)), s.KeyRecord(w.Key).SigningAction(), web)
 				f.permits(a.Result.Code == fsm.CodeOK && a.Approval == "", w.Key, "pays", amount, to)
 			}
 		}

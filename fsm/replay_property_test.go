@@ -194,7 +194,7 @@ func (p restoreProperty) checkEntry(h timeline) {
 		if strings.HasPrefix(p.claims[m.action], "nothing: ") {
 			p.Errorf("DESIGN.md says that %s restricts nothing, but it does: %v%s", m.action, taken, h)
 		}
-		enrolled := m.state.Factors().Confirmed() != before.state.Factors().Confirmed()
+		enrolled := m.state.Factors().CountConfirmed() != before.state.Factors().CountConfirmed()
 		if m.urgency() != fsm.Administrative && !enrolled && !slices.ContainsFunc(m.events, fsm.Event.SignedByWallet) {
 			p.Errorf("no increment follows %s, which restricts: %v%s", m.action, taken, h)
 		}
@@ -237,7 +237,7 @@ func (p restoreProperty) checkRestore(h timeline, files restoreFiles) {
 	if err != nil {
 		p.Fatal(err)
 	}
-	m.CountAgain(m.Publish().Applied()+1, now, m.State(), lost.Events)
+	m.RecountSignatures(m.Publish().Applied()+1, now, m.State(), lost.Events)
 	s, named := m.Publish(), map[uint64]bool{}
 	for _, e := range done.Lost {
 		named[e.Index] = true

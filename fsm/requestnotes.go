@@ -48,7 +48,7 @@ func ReadNotes(c Command, why string) (cause Phrase, notes []Note) {
 			break
 		}
 		last := rest[i+len(separator):]
-		if !strings.ContainsAny(last, `")`) && unformat(format.Text, last) != nil { // these characters close users' text
+		if !strings.ContainsAny(last, `")`) && matchFormat(format.Text, last) != nil { // these characters close users' text
 			rest, notes = rest[:i], slices.Insert(notes, 0, Note{last, format.Warns})
 		}
 	}
@@ -59,23 +59,23 @@ func ReadNotes(c Command, why string) (cause Phrase, notes []Note) {
 func readCause(c Command, text string) Phrase {
 	switch c.(type) {
 	case SignTransfer:
-		if v := unformat(causeAmount, text); v != nil {
+		if v := matchFormat(causeAmount, text); v != nil {
 			return phraseOf(causeAmount, Decimal(v[0]), v[1])
 		}
-		if v := unformat(causeTotal, text); v != nil {
+		if v := matchFormat(causeTotal, text); v != nil {
 			if period, err := time.ParseDuration(v[3]); err == nil && period.String() == v[3] {
-				return phraseOf(causeTotal, withAddresses(v[0]), Decimal(v[1]), v[2], period)
+				return phraseOf(causeTotal, markAddresses(v[0]), Decimal(v[1]), v[2], period)
 			}
 		}
 	case SetWalletRules:
 		first, lists, has := strings.Cut(text, "; ")
-		return optional(text != "", withAddresses(first), optional(has, "; ", lists))
+		return optional(text != "", markAddresses(first), optional(has, "; ", lists))
 	}
 	return optional(text != "", text)
 }
 
-// unformat is the inverse of fmt.Sprintf: it returns the part of text that matches each %v of format, or nil if text does not match.
-func unformat(format, text string) (values []string) {
+// matchFormat is the inverse of fmt.Sprintf: it returns the part of text that matches each %v of format, or nil if text does not match.
+func matchFormat(format, text string) (values []string) {
 	literals := strings.Split(format, "%v")
 	text, fits := strings.CutPrefix(text, literals[0])
 	for _, literal := range literals[1 : len(literals)-1] {
@@ -97,9 +97,9 @@ func phraseOf(format string, values ...Value) (p Phrase) {
 	return append(p, format)
 }
 
-// withAddresses marks the hexadecimal addresses in a stored or signed text of a wallet. It stops at the first quotation mark, because
+// markAddresses marks the hexadecimal addresses in a stored or signed text of a wallet. It stops at the first quotation mark, because
 // users' text follows it.
-func withAddresses(text string) (p Phrase) {
+func markAddresses(text string) (p Phrase) {
 	const digits = 40
 	for {
 		before, after, found := strings.Cut(text, " 0x")

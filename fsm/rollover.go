@@ -12,10 +12,10 @@ import (
 const (
 	// MaxTokenLife bounds the lifetime of a JWT, because no token is recorded or can be revoked.
 	MaxTokenLife = day
-	// switchTime is the time allowed for requests that chose the old version to finish, because a scheduled switch has no barrier.
-	switchTime = time.Hour
-	// lookAgain is how long a step is postponed for an obstacle that has no date.
-	lookAgain = day
+	// switchAllowance is the time allowed for requests that chose the old version to finish, because a scheduled switch has no barrier.
+	switchAllowance = time.Hour
+	// recheckDelay is how long a step is postponed for an obstacle that has no date.
+	recheckDelay = day
 )
 
 // Signs reports whether keys of an algorithm make signatures.
@@ -61,13 +61,13 @@ func (k *Key) switchDate(v *KeyVersion) Time {
 	return v.plannedSwitch()
 }
 
-// withheld reports whether a key's public keys are missing from what relying parties fetch.
-func (s *State) withheld(k *Key) bool {
+// publicKeysWithheld reports whether a key's public keys are missing from what relying parties fetch.
+func (s *State) publicKeysWithheld(k *Key) bool {
 	return k.stopped() || s.cluster.Lockdown(k) != nil || s.cluster.Hold.Holds(k)
 }
 
-// Publishing returns the keys whose successor is waiting for relying parties to fetch it.
-func (s Schedule) Publishing() (keys []KeyName) {
+// KeysPublishingSuccessor returns the keys whose successor is waiting for relying parties to fetch it.
+func (s Schedule) KeysPublishingSuccessor() (keys []KeyName) {
 	s.walk(lane{kind: DueActivate}, func(d Due) bool {
 		if k := s.state.KeyRecord(KeyName(d.Subject)); k.VersionRecord(d.Version).PublishFor != 0 {
 			keys = append(keys, k.Name)
@@ -77,8 +77,9 @@ func (s Schedule) Publishing() (keys []KeyName) {
 	return keys
 }
 
-// republish restarts, from since, the wait of these keys' successors, because relying parties could not fetch them before that time.
-func (x *execution) republish(since Time, keys []KeyName) {
+// restartPublication restarts, from since, the wait of these keys' successors, because relying parties could not fetch them before that
+// time.
+func (x *execution) restartPublication(since Time, keys []KeyName) {
 	for _, name := range keys {
 		k, _ := x.state.Key(name)
 		for _, v := range k.Versions {
@@ -101,14 +102,14 @@ func (x *execution) withheldSuccessors() []KeyName {
 	var keys []KeyName
 	switch c := x.entry.Command.(type) {
 	case LiftLockdown, ReleaseKeys:
-		keys = x.state.Schedule().Publishing()
+		keys = x.state.Schedule().KeysPublishingSuccessor()
 	case ChangeKey, UpdateKey, SetKeyClass:
 		keys = []KeyName{KeyOf(c)}
 	}
 	return slices.DeleteFunc(keys, func(name KeyName) bool {
 		k := x.state.KeyRecord(name)
 		suspended := func(v KeyVersion) bool { return v.waitsToIssue() && v.State == StateSuspended }
-		return k == nil || (!x.state.withheld(k) && !slices.ContainsFunc(k.Versions, suspended))
+		return k == nil || (!x.state.publicKeysWithheld(k) && !slices.ContainsFunc(k.Versions, suspended))
 	})
 }
 
@@ -116,7 +117,7 @@ func (x *execution) withheldSuccessors() []KeyName {
 func (s Schedule) issuedUntil(k *Key, v *KeyVersion) Time {
 	replaced := k.lastWrite(v)
 	if k.Issues == IssuesJWT {
-		return replaced.Add(switchTime + MaxTokenLife)
+		return replaced.Add(switchAllowance + MaxTokenLife)
 	}
 	issuers := s.state.Issuers()
 	last := replaced
@@ -138,23 +139,23 @@ func (s Schedule) issuedUntil(k *Key, v *KeyVersion) Time {
 	return last
 }
 
-// withdraws reports whether the schedule has yet to stop publishing a replaced version of an issuer. An imported
+// needsUnpublishing reports whether the schedule has yet to stop publishing a replaced version of an issuer. An imported
 // SSH CA stays published, because it may have signed certificates that never expire.
-func (k *Key) withdraws(c *Class, v *KeyVersion) bool {
+func (k *Key) needsUnpublishing(c *Class, v *KeyVersion) bool {
 	replaced := v.Version < k.Primary && v.State > StatePreActive && v.State < StateDestroyScheduled
 	unbounded := v.Imported && k.Issues == IssuesSSH
 	return k.Issues != "" && replaced && !unbounded && v.IssuedUntil.IsZero() && (c.AutoDestroy != 0 || k.getsSuccessors(c))
 }
 
-// withdraw deactivates an issuer's replaced version, so that it is no longer published, and records when the version is finished.
-func (k Key) withdraw(x *execution, n Version) error {
+// unpublishVersion deactivates an issuer's replaced version, so that it is no longer published, and records when the version is finished.
+func (k Key) unpublishVersion(x *execution, n Version) error {
 	v, _ := k.Version(n)
 	order := ChangeKey{Name: k.Name, Version: n, Action: ActionDeactivate, Reason: "its successor has taken over"}
 	if _, fits := targetOf(order, v); fits {
 		if err := k.openBarrier(x); err != nil {
 			return err
 		}
-		order.changeAs(x, k)
+		order.changeUnderOwnAction(x, k)
 		k, _ = x.state.Key(k.Name)
 		v, _ = k.Version(n)
 	}
@@ -163,8 +164,8 @@ func (k Key) withdraw(x *execution, n Version) error {
 	return nil
 }
 
-// changeAs makes a change that a class has ordered, and logs it under the change's own action.
-func (c ChangeKey) changeAs(x *execution, k Key) {
+// changeUnderOwnAction makes a change that a class has ordered, and logs it under the change's own action.
+func (c ChangeKey) changeUnderOwnAction(x *execution, k Key) {
 	due := x.deed
 	x.deed = c.Action.Deed()
 	c.change(x, k, []Version{c.Version})

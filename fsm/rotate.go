@@ -95,7 +95,7 @@ func (c RotateKey) add(x *execution, from origin) error {
 		return err
 	}
 	if from.elsewhere() {
-		if err := cmp.Or(x.untainted(c.Material), x.notAWallet(c.Material), k.refuseTwin(c.Material)); err != nil {
+		if err := cmp.Or(x.untainted(c.Material), x.checkNotWalletKey(c.Material), k.refuseTwin(c.Material)); err != nil {
 			return err
 		}
 	}

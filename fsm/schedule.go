@@ -112,10 +112,10 @@ func (k *Key) appendDuesIn(all []dueEntry, c *Class) []dueEntry {
 	}
 	for i := range k.Versions {
 		v := &k.Versions[i]
-		if k.withdraws(c, v) {
-			own(v, DueWithdraw, max(k.lastWrite(v).Add(switchTime), v.NotBefore))
+		if k.needsUnpublishing(c, v) {
+			own(v, DueWithdraw, max(k.lastWrite(v).Add(switchAllowance), v.NotBefore))
 		}
-		if k.retires(c, v) {
+		if k.isRetiredByClass(c, v) {
 			if f := k.finish(c, v, 0); f.By != "" {
 				own(v, DueRetire, max(f.At.Add(c.AutoDestroy), v.NotBefore))
 			}

@@ -19,8 +19,8 @@ const (
 	markState                    // markState+state: see Key.ListedAs
 )
 
-// marksKept is the age beyond which a markEnded is not stored. It exceeds the 30 days that alerts look back.
-const marksKept = 35 * 24 * time.Hour
+// endedMarkRetention is the age beyond which a markEnded is not stored. It exceeds the 30 days that alerts look back.
+const endedMarkRetention = 35 * 24 * time.Hour
 
 // ListedAs yields the states under which a search finds the key, possibly with duplicates. A version other than the primary
 // counts if it is or will be in use, is compromised, or is about to be lost with all that it encrypted.
@@ -34,15 +34,15 @@ func (k *Key) ListedAs(yield func(KeyState) bool) {
 	}
 }
 
-// mark adds the key's marks if by is positive, and otherwise removes them.
-func (k *Key) mark(s *State, by int) {
+// updateMarks adds the key's marks if by is positive, and otherwise removes them.
+func (k *Key) updateMarks(s *State, by int) {
 	if k.Destroyed() {
 		return
 	}
 	note := func(kind DueKind, at Time) {
 		if e := (dueEntry{kind: kind, at: at, subject: string(k.Name)}); by < 0 {
 			s.marks.Delete(e)
-		} else if kind != markEnded || at >= s.now.Add(-marksKept) {
+		} else if kind != markEnded || at >= s.now.Add(-endedMarkRetention) {
 			s.marks.Set(e)
 		}
 	}
@@ -93,7 +93,7 @@ type indexRange struct {
 // The bounds of an open indexRange.
 const minTime, maxTime = Time(math.MinInt64), Time(math.MaxInt64)
 
-func (s *State) marked(kind DueKind, from, to Time) indexRange {
+func (s *State) markRange(kind DueKind, from, to Time) indexRange {
 	return indexRange{s.marks, dueEntry{kind: kind, at: from}, to}
 }
 
@@ -101,7 +101,7 @@ func (s *State) marked(kind DueKind, from, to Time) indexRange {
 func (s *State) ShortlistStates(states ...KeyState) (list Shortlist) {
 	if !slices.Contains(states, StateActive) {
 		for _, state := range states {
-			list.ranges = append(list.ranges, s.marked(markState+DueKind(state), 0, 0))
+			list.ranges = append(list.ranges, s.markRange(markState+DueKind(state), 0, 0))
 		}
 	}
 	return list
@@ -109,42 +109,43 @@ func (s *State) ShortlistStates(states ...KeyState) (list Shortlist) {
 
 // ShortlistObjects selects the KMIP objects.
 func (s *State) ShortlistObjects() Shortlist {
-	return Shortlist{[]indexRange{s.marked(markObject, minTime, maxTime)}}
+	return Shortlist{[]indexRange{s.markRange(markObject, minTime, maxTime)}}
 }
 
-// ShortlistUndecided selects the keys with a version that is Schedule.Undecided.
+// ShortlistUndecided selects the keys with a version that is Schedule.UndecidedEvidence.
 func (s *State) ShortlistUndecided() Shortlist {
-	return Shortlist{[]indexRange{s.marked(markUndecided, 0, 0)}}
+	return Shortlist{[]indexRange{s.markRange(markUndecided, 0, 0)}}
 }
 
 // ShortlistEnded selects the keys with a version that was compromised, or lost a use by the schedule, at or after since.
 func (s *State) ShortlistEnded(since Time) Shortlist {
-	if since < s.now.Add(-marksKept) {
+	if since < s.now.Add(-endedMarkRetention) {
 		return Shortlist{}
 	}
-	return Shortlist{[]indexRange{s.marked(markEnded, since, maxTime)}}
+	return Shortlist{[]indexRange{s.markRange(markEnded, since, maxTime)}}
 }
 
 // ShortlistLosses selects the keys with a Loss that is Within d of now or has Lapsed, and the keys that are near their limit of versions.
 func (s *State) ShortlistLosses(now Time, d time.Duration) Shortlist {
 	list := s.ShortlistEnded(now.Add(-d))
 	if list.ranges != nil {
-		list.ranges = append(list.ranges, s.marked(markObject, 1, now.Add(d)), s.marked(markWatched, 0, 0))
-		list.ranges = append(list.ranges, s.scheduled(now.Add(d), DueDeactivate, DueProcessingEnd, DueRetire, DueDestroy)...)
+		list.ranges = append(list.ranges, s.markRange(markObject, 1, now.Add(d)), s.markRange(markWatched, 0, 0))
+		list.ranges = append(list.ranges, s.scheduledRanges(now.Add(d), DueDeactivate, DueProcessingEnd, DueRetire, DueDestroy)...)
 	}
 	return list
 }
 
 // ShortlistDue selects the keys whose Calendar or Fates have a future date that is not after until.
 func (s *State) ShortlistDue(until Time) Shortlist {
-	unscheduled := s.marked(markHeld, 0, 0)
-	return Shortlist{append(s.scheduled(until, DueRotate, DueRenew, DueDeactivate, DueProcessingEnd, DueRetire, DueDestroy), unscheduled)}
+	unscheduled := s.markRange(markHeld, 0, 0)
+	return Shortlist{append(s.scheduledRanges(until, DueRotate, DueRenew, DueDeactivate, DueProcessingEnd, DueRetire, DueDestroy),
+		unscheduled)}
 }
 
-// scheduled returns the ranges of the schedule that hold dates of the given kinds up to until. The schedule has
+// scheduledRanges returns the ranges of the schedule that hold dates of the given kinds up to until. The schedule has
 // only a version's next step, which is enough because no recipient period ends before its originator period. The
 // schedule lacks the later dates of pre-active versions, so all keys with a pre-active version are included.
-func (s *State) scheduled(until Time, kinds ...DueKind) []indexRange {
+func (s *State) scheduledRanges(until Time, kinds ...DueKind) []indexRange {
 	all := s.ShortlistStates(StatePreActive).ranges
 	for _, l := range s.Schedule().lanes() {
 		if slices.Contains(kinds, l.kind) {
@@ -186,23 +187,23 @@ type KeyWalk struct {
 // Walk visits keys by name. A key and its Versions are valid only until the next step. To keep a key, get it from KeyRecord.
 func (s *State) Walk(w KeyWalk) iter.Seq[*Key] {
 	return func(yield func(*Key) bool) {
-		var room Key
-		defer room.vacate()
+		var buffer Key
+		defer buffer.clearAfterScan()
 		var nextTombstone func() (KeyName, string, bool)
-		buried, record, more := KeyName(""), "", false
+		destroyedName, record, more := KeyName(""), "", false
 		if w.Destroyed {
 			var stop func()
 			nextTombstone, stop = iter.Pull2(walkTable(s.tombstones.records, w))
 			defer stop()
-			buried, record, more = nextTombstone()
+			destroyedName, record, more = nextTombstone()
 		}
 		for name, k := range s.walkStored(w) {
-			for ; more && buried < name; buried, record, more = nextTombstone() {
+			for ; more && destroyedName < name; destroyedName, record, more = nextTombstone() {
 				if !yield(unearthed(record)) {
 					return
 				}
 			}
-			if !yield(k.unpack(&room)) {
+			if !yield(k.unpack(&buffer)) {
 				return
 			}
 		}

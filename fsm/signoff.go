@@ -20,13 +20,13 @@ type SignOffRecord struct {
 	WithdrawnFor FateCause `cbor:"4,keyasint,omitempty"`
 }
 
-// withdrawn returns a withdrawn copy of the record, which may be nil.
-func (r *SignOffRecord) withdrawn(at Time, cause FateCause) *SignOffRecord {
+// withdrawnCopy returns a withdrawn copy of the record, which may be nil.
+func (r *SignOffRecord) withdrawnCopy(at Time, cause FateCause) *SignOffRecord {
 	was := cmp.Or(r, new(SignOffRecord))
 	return &SignOffRecord{At: was.At, By: was.By, WithdrawnAt: at, WithdrawnFor: cause}
 }
 
-func (v *KeyVersion) withdrawnFor(cause FateCause) bool {
+func (v *KeyVersion) signOffWithdrawnFor(cause FateCause) bool {
 	return v.SignOff != nil && v.SignOff.WithdrawnFor == cause && v.State < StateDestroying
 }
 
@@ -63,7 +63,7 @@ func (c SignOff) apply(x *execution) error {
 	if err := cmp.Or(k.changeable(), ValidReason(c.Reason), c.check(&k)); err != nil {
 		return err
 	}
-	if err := c.demand(x, &k); err != nil {
+	if err := c.demandApprovals(x, &k); err != nil {
 		return err
 	}
 	x.result.KeyID = k.ID
@@ -81,7 +81,7 @@ func (c SignOff) apply(x *execution) error {
 		v := &k.Versions[n-1]
 		detail := fmt.Sprintf("below=%d grant=%s", c.Below, cmp.Or(c.Grant, "none"))
 		if c.Version != 0 {
-			detail = "named kept=" + cmp.Or(string(x.state.Schedule().skips(&k, v).Cause), "no")
+			detail = "named kept=" + cmp.Or(string(x.state.Schedule().skipReason(&k, v).Cause), "no")
 		}
 		v.signOff(x, c.Version != 0)
 		x.emit(Event{Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: n, Reason: c.Reason, Detail: detail})
@@ -108,15 +108,15 @@ func (c SignOff) check(k *Key) error {
 	return nil
 }
 
-// demand asks for those approvals to destroy the key that were not given for the caller's grant.
-func (c SignOff) demand(x *execution, k *Key) error {
+// demandApprovals asks for those approvals to destroy the key that were not given for the caller's grant.
+func (c SignOff) demandApprovals(x *execution, k *Key) error {
 	g := x.state.Access().Grant(c.Grant)
-	if c.Version != 0 || g == nil || !g.givesSignOff() || !g.Scope.has(k) {
+	if c.Version != 0 || g == nil || !g.givesSignOff() || !g.Scope.containsKey(k) {
 		return x.demand(k.Class, ActionDestroy)
 	}
 	x.asked = true
 	return x.need("the grant of sign-off was made without this approval; to give it once, remove the grant and make it again",
-		x.state.Approvals().BeyondGrant(g, k)...)
+		x.state.Approvals().NotGivenForGrant(g, k)...)
 }
 
 // WithdrawSignOff withdraws the sign-off of one version, or of every version if Version is 0. It also confirms that a version which is kept
@@ -137,13 +137,13 @@ func (c WithdrawSignOff) apply(x *execution) error {
 		return err
 	}
 	schedule := x.state.Schedule()
-	fits := func(v KeyVersion) bool {
+	isAffected := func(v KeyVersion) bool {
 		if c.Version == v.Version && x.state.keepsVersions() && schedule.Finish(&k, &v).By != "" {
 			return true
 		}
-		return (v.SignedOff() || schedule.Undecided(&k, &v) != nil) && (c.Version == 0 || c.Version == v.Version)
+		return (v.SignedOff() || schedule.UndecidedEvidence(&k, &v) != nil) && (c.Version == 0 || c.Version == v.Version)
 	}
-	if !slices.ContainsFunc(k.Versions, fits) {
+	if !slices.ContainsFunc(k.Versions, isAffected) {
 		return refuse(CodeState, "key %s has no such sign-off to withdraw: see its versions (conclave key show)", k.Name)
 	}
 	if err := k.openBarrier(x); err != nil {
@@ -151,7 +151,7 @@ func (c WithdrawSignOff) apply(x *execution) error {
 	}
 	x.result.KeyID = k.ID
 	for _, v := range k.Versions {
-		if fits(v) {
+		if isAffected(v) {
 			k.keepOnRequest(x, v.Version, c.Reason)
 		}
 	}

@@ -109,8 +109,8 @@ func TestADestroyedVersionIsNeitherSignedOffNorFinished(t *testing.T) {
 	s := rotated(t, 5, storing(lifetime))
 	s.must(signOffK)
 	s.retireFinished()
-	s.endsDestroyed()
-	s.hasFinished()
+	s.wantDestroyedAfterWait()
+	s.wantFinished()
 	s.turnsDown(fsm.WithdrawSignOff{Name: "k"}, fsm.CodeState, "no such sign-off")
 	before := s.key("k").Revision
 	if _, events := s.apply(signOffK); len(events) > 0 || s.key("k").Revision != before {
@@ -143,7 +143,7 @@ func TestARestoreSkipsTheWithdrawalsOfVersionsThatItLacks(t *testing.T) {
 
 func TestACancellationOutlastsALaterWithdrawal(t *testing.T) {
 	s := rotated(t, 5, storing(lifetime))
-	s.finishesAfterLifetime()
+	s.wantFinishedAfterLifetime()
 	s.retireFinished()
 	s.must(cancelK)
 	if s.key("k").Versions[0].DestroyIfFinished {
@@ -151,7 +151,7 @@ func TestACancellationOutlastsALaterWithdrawal(t *testing.T) {
 	}
 	s.must(signOffK)
 	s.must(fsm.WithdrawSignOff{Name: "k"})
-	s.hasFinished()
+	s.wantFinished()
 }
 
 func TestTheLogNamesTheEarlierStatement(t *testing.T) {

@@ -17,8 +17,10 @@ const (
 
 func (r *Rule) givesSignOff() bool { return !r.Deny && r.Names(ActionSignOff.Deed()) }
 
-// has reports whether a key is in the scope.
-func (s Scope) has(k *Key) bool { return s == ScopeOfClass(k.Class) || s.Contains(Scope(k.Name)) }
+// containsKey reports whether a key is in the scope.
+func (s Scope) containsKey(k *Key) bool {
+	return s == ScopeOfClass(k.Class) || s.Contains(Scope(k.Name))
+}
 
 // classesIn returns the sorted names of the classes that a scope's keys have now.
 func (s *State) classesIn(scope Scope) []string {
@@ -27,7 +29,7 @@ func (s *State) classesIn(scope Scope) []string {
 	}
 	found := map[string]bool{}
 	s.scanKeys(func(_ KeyName, k *Key) bool {
-		if scope.has(k) && !k.Name.Own() {
+		if scope.containsKey(k) && !k.Name.Own() {
 			found[k.Class] = true
 		}
 		return true
@@ -161,8 +163,8 @@ func (x *execution) demandForMoveUnderSignOff(was, is Class) error {
 	return x.need("", rules...)
 }
 
-// BeyondGrant returns the approvals to destroy a key that were not given for a grant of sign-off.
-func (as Approvals) BeyondGrant(g *Grant, k *Key) []Approval {
+// NotGivenForGrant returns the approvals to destroy a key that were not given for a grant of sign-off.
+func (as Approvals) NotGivenForGrant(g *Grant, k *Key) []Approval {
 	return slices.DeleteFunc(as.For(ActionDestroy.Deed(), as.state.Classes().Record(k.Class)), func(rule Approval) bool {
 		return slices.ContainsFunc(g.Approved, func(given Approval) bool { return !given.lower(rule) })
 	})

@@ -18,8 +18,8 @@ func (s Schedule) Covers(k *Key, c SignOff) (covered []Version, skipped []Skippe
 		case v.Version == c.Version:
 			covered = append(covered, v.Version)
 		case v.Version >= c.Below:
-		case s.skips(k, v).Cause != "":
-			skipped = append(skipped, s.skips(k, v))
+		case s.skipReason(k, v).Cause != "":
+			skipped = append(skipped, s.skipReason(k, v))
 		default:
 			covered = append(covered, v.Version)
 		}
@@ -27,8 +27,8 @@ func (s Schedule) Covers(k *Key, c SignOff) (covered []Version, skipped []Skippe
 	return covered, skipped
 }
 
-// skips returns why a sign-off of a range leaves a version out, or the zero value if it does not.
-func (s Schedule) skips(k *Key, v *KeyVersion) Skipped {
+// skipReason returns why a sign-off of a range leaves a version out, or the zero value if it does not.
+func (s Schedule) skipReason(k *Key, v *KeyVersion) Skipped {
 	if kept := s.Kept(k, v); kept != nil {
 		return Skipped{v.Version, kept.Cause, kept.At}
 	}

@@ -12,13 +12,13 @@ func (k *Key) SkippedControls(c *Class) (all []SkippedControl) {
 	}
 	skip := func(kind DueKind, set bool, why string) {
 		if set {
-			all = append(all, SkippedControl{kind.control(), why})
+			all = append(all, SkippedControl{kind.controlName(), why})
 		}
 	}
 	if !k.renews() {
 		ownPeriodSuffices := k.RotateEvery != 0 && k.RotateEvery <= c.RotateEvery
-		skip(DueRotate, c.RotateEvery != 0 && !ownPeriodSuffices && !k.getsSuccessors(c), k.whyNotRenewed())
-		skip(DueUses, c.RotateUses != 0, k.whyNotRenewed())
+		skip(DueRotate, c.RotateEvery != 0 && !ownPeriodSuffices && !k.getsSuccessors(c), k.whyNotRotated())
+		skip(DueUses, c.RotateUses != 0, k.whyNotRotated())
 	}
 	switch kind := k.Kind(); {
 	case !kind.ClassPeriods:
@@ -31,7 +31,7 @@ func (k *Key) SkippedControls(c *Class) (all []SkippedControl) {
 	return all
 }
 
-func (k *Key) whyNotRenewed() string {
+func (k *Key) whyNotRotated() string {
 	switch kind := k.Kind(); {
 	case kind.Rotation != RotatesByTime:
 		return kind.NotRotated

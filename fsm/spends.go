@@ -48,7 +48,7 @@ type approvedTerms struct {
 
 // windowIndex is derived from spends, withdrawals and allowances, so that the cost of a decision does not depend on how many there are.
 type windowIndex struct {
-	totals   sorted[string, *big.Int] // see Wallet.total and the counters below
+	totals   sorted[string, *big.Int] // see Wallet.totalID and the counters below
 	consumed sorted[string, *spend]   // by wallet and what it consumes
 	ends     sorted[string, expiring] // by time
 }
@@ -90,16 +90,16 @@ func (w windowIndex) add(id string, n *big.Int) {
 }
 
 func (w windowIndex) count(wallet KeyName, what string) int64 {
-	return w.total(inWallet(wallet, what)).Int64()
+	return w.total(walletRecordID(wallet, what)).Int64()
 }
 
 func endID(at Time, id string) string { return fmt.Sprintf("%016x%s", int64(at), id) }
 
-// slide removes the records that have left their windows. Like the expiry of request ids, it follows the log's
+// slideWindows removes the records that have left their windows. Like the expiry of request ids, it follows the log's
 // time on every entry, so an idle wallet takes no memory.
-func (s *State) slide() { s.slideTo(s.now) }
+func (s *State) slideWindows() { s.slideWindowsTo(s.now) }
 
-func (s *State) slideTo(t Time) {
+func (s *State) slideWindowsTo(t Time) {
 	for {
 		_, first, has := s.windows.ends.Min()
 		if !has || first.at.After(t) {
@@ -113,24 +113,24 @@ func (s *State) slideTo(t Time) {
 func (s *State) At(t Time) *State {
 	next := s.copyPublished()
 	next.advance(t)
-	next.slide()
+	next.slideWindows()
 	return next
 }
 
-// listed returns the wallet's rules for a chain. The view's ChainRules is nil if the wallet has no rules for that chain.
-func (w *Wallet) listed(id uint64) chainView { return w.Account.Chain.view(w.Rules.Chain(id)) }
+// rulesForChain returns the wallet's rules for a chain. The view's ChainRules is nil if the wallet has no rules for that chain.
+func (w *Wallet) rulesForChain(id uint64) chainView { return w.Account.Chain.view(w.Rules.Chain(id)) }
 
-// total returns the id of a limit's running total. If l is nil, it returns the id of the total of the chain's fees.
-func (w *Wallet) total(chain uint64, l *Limit) string {
+// totalID returns the id of a limit's running total. If l is nil, it returns the id of the total of the chain's fees.
+func (w *Wallet) totalID(chain uint64, l *Limit) string {
 	if l == nil {
-		return inWallet(w.Key, formatUint(chain))
+		return walletRecordID(w.Key, formatUint(chain))
 	}
-	return inWallet(w.Key, formatUint(chain)+" "+l.Asset+" "+l.To[0])
+	return walletRecordID(w.Key, formatUint(chain)+" "+l.Asset+" "+l.To[0])
 }
 
 // charges is what one transaction adds to each total.
 func (g signing) charges(w *Wallet, chain chainView) map[string]*big.Int {
-	all := map[string]*big.Int{w.total(chain.ChainID, nil): g.Fee.Int()}
+	all := map[string]*big.Int{w.totalID(chain.ChainID, nil): g.Fee.Int()}
 	charge := func(id string, n *big.Int) {
 		if before := all[id]; before != nil {
 			n.Add(n, before)
@@ -142,7 +142,7 @@ func (g signing) charges(w *Wallet, chain chainView) map[string]*big.Int {
 		if l == nil {
 			continue
 		}
-		id := w.total(chain.ChainID, l)
+		id := w.totalID(chain.ChainID, l)
 		charge(id, p.Amount.Int())
 		for _, part := range l.parts(&g, p) {
 			charge(id+part.suffix, p.Amount.Int())
@@ -153,7 +153,7 @@ func (g signing) charges(w *Wallet, chain chainView) map[string]*big.Int {
 
 // charges is what the spend adds to each total.
 func (p *spend) charges(w *Wallet) map[string]*big.Int {
-	all, chain := map[string]*big.Int{}, w.listed(p.ChainID)
+	all, chain := map[string]*big.Int{}, w.rulesForChain(p.ChainID)
 	if chain.ChainRules == nil {
 		return all
 	}
@@ -167,44 +167,44 @@ func (p *spend) charges(w *Wallet) map[string]*big.Int {
 	return all
 }
 
-func (p *spend) id() string { return inWallet(p.Wallet, fmt.Sprintf("%016x", p.Index)) }
+func (p *spend) id() string { return walletRecordID(p.Wallet, fmt.Sprintf("%016x", p.Index)) }
 
 func (p *spend) end(w *Wallet) Time { return p.Signings[0].At.Add(w.Rules.Period) }
 
 // link indexes the spend by what it consumes and by when it expires. unlink undoes that, and must be given the same wallet record.
 func (p *spend) link(s *State, w *Wallet) {
 	for _, c := range p.Consumes {
-		s.windows.consumed.Set(inWallet(p.Wallet, c), p)
+		s.windows.consumed.Set(walletRecordID(p.Wallet, c), p)
 	}
 	s.windows.ends.Set(endID(p.end(w), p.id()), expiring{p.end(w), p})
 }
 
 func (p *spend) unlink(s *State, w *Wallet) {
 	for _, c := range p.Consumes {
-		s.windows.consumed.Delete(inWallet(p.Wallet, c))
+		s.windows.consumed.Delete(walletRecordID(p.Wallet, c))
 	}
 	s.windows.ends.Delete(endID(p.end(w), p.id()))
 }
 
-// count adds the spend to the totals (1), or takes it off them (-1).
-func (p *spend) count(s *State, w *Wallet, by int64) {
+// addToTotals adds the spend to the totals (1), or takes it off them (-1).
+func (p *spend) addToTotals(s *State, w *Wallet, by int64) {
 	sign := big.NewInt(by)
 	for id, n := range p.charges(w) {
 		s.windows.add(id, n.Mul(n, sign))
 	}
-	s.windows.add(inWallet(p.Wallet, spendCount), sign)
+	s.windows.add(walletRecordID(p.Wallet, spendCount), sign)
 }
 
 func (p *spend) put(s *State, w *Wallet) {
 	s.spends.Set(p.id(), p)
 	p.link(s, w)
-	p.count(s, w, 1)
+	p.addToTotals(s, w, 1)
 }
 
 func (p *spend) remove(s *State, w *Wallet) {
 	s.spends.Delete(p.id())
 	p.unlink(s, w)
-	p.count(s, w, -1)
+	p.addToTotals(s, w, -1)
 }
 
 // expire drops the oldest signing. Later replacements count until they leave the window themselves.
@@ -223,8 +223,8 @@ func (p *spend) signing(transfer [32]byte) *signing {
 	return nil
 }
 
-// with returns a copy of the spend that includes one more transaction.
-func (p *spend) with(g signing, consumes []string) *spend {
+// withSigning returns a copy of the spend that includes one more transaction.
+func (p *spend) withSigning(g signing, consumes []string) *spend {
 	next := *p
 	if len(p.Signings) == 0 {
 		next.Consumes = consumes
@@ -238,13 +238,13 @@ func (p *spend) with(g signing, consumes []string) *spend {
 	return &next
 }
 
-// replaced returns the spend that a new transaction joins: a spend whose transactions all consume something that
+// spendToJoin returns the spend that a new transaction joins: a spend whose transactions all consume something that
 // the new transaction consumes too. Among several it prefers a spend with the same transfer, which may have an
 // approval. If there is no such spend, it returns a new spend without signings.
-func (ws Wallets) replaced(c *SignTransfer, transfer [32]byte) *spend {
+func (ws Wallets) spendToJoin(c *SignTransfer, transfer [32]byte) *spend {
 	found := &spend{Wallet: c.Name, ChainID: c.Transfer.ChainID}
 	for _, consumed := range c.Consumes {
-		p, has := ws.state.windows.consumed.Get(inWallet(c.Name, consumed))
+		p, has := ws.state.windows.consumed.Get(walletRecordID(c.Name, consumed))
 		if has && (len(found.Signings) == 0 || found.signing(transfer) == nil && p.signing(transfer) != nil) {
 			found = p
 		}
@@ -252,17 +252,17 @@ func (ws Wallets) replaced(c *SignTransfer, transfer [32]byte) *spend {
 	return found
 }
 
-// recount stores a wallet's new rules, and counts the spends inside its window against them. Every later entry
+// replaceWalletRules stores a wallet's new rules, and counts the spends inside its window against them. Every later entry
 // waits for this work, so it is skipped for rules that only change amounts, as a tightening during an attack does.
-func (s *State) recount(was, next *Wallet) {
+func (s *State) replaceWalletRules(was, next *Wallet) {
 	s.wallets.Set(next.Key, next)
 	samePeriod := next.Rules.Period == was.Rules.Period
 	if samePeriod && slices.EqualFunc(next.Rules.Chains, was.Rules.Chains, next.Account.Chain.sameGroups) {
 		return
 	}
 	heirs, totals := map[*Limit]string{}, map[string]*big.Int{}
-	for _, before := range ofWallet(s.spends, next.Key) {
-		p := before.under(next.listed(before.ChainID), was.listed(before.ChainID), heirs)
+	for _, before := range recordsOfWallet(s.spends, next.Key) {
+		p := before.underRules(next.rulesForChain(before.ChainID), was.rulesForChain(before.ChainID), heirs)
 		if p != before || !samePeriod {
 			before.unlink(s, was)
 			s.spends.Set(p.id(), p)
@@ -279,14 +279,14 @@ func (s *State) recount(was, next *Wallet) {
 	for id, n := range totals {
 		s.windows.add(id, n)
 	}
-	s.slide()
+	s.slideWindows()
 }
 
 // forgetAmounts removes a wallet's running totals and keeps its counters. Only the ids of running totals begin with a digit.
 func (w windowIndex) forgetAmounts(wallet KeyName) {
 	var ids []string
-	w.totals.Ascend(inWallet(wallet, "0"), func(id string, _ *big.Int) bool {
-		if id >= inWallet(wallet, ":") {
+	w.totals.Ascend(walletRecordID(wallet, "0"), func(id string, _ *big.Int) bool {
+		if id >= walletRecordID(wallet, ":") {
 			return false
 		}
 		ids = append(ids, id)
@@ -303,10 +303,10 @@ func (f Family) sameGroups(a, b ChainRules) bool {
 		slices.EqualFunc(a.Limits, b.Limits, func(a, b Limit) bool { return a.Asset == b.Asset && slices.Equal(a.To, b.To) && a.sameParts(&b) })
 }
 
-// under returns the spend as it counts under a chain's new rules. If the new rules drop a payment's destination,
+// underRules returns the spend as it counts under a chain's new rules. If the new rules drop a payment's destination,
 // the payment still counts against the limit that has the rest of its group. Otherwise removing an address from a
-// list would free the amount that was paid to it. heirs caches ChainRules.heir.
-func (p *spend) under(chain, was chainView, heirs map[*Limit]string) *spend {
+// list would free the amount that was paid to it. heirs caches ChainRules.remainingDestination.
+func (p *spend) underRules(chain, was chainView, heirs map[*Limit]string) *spend {
 	if chain.ChainRules == nil || was.ChainRules == nil {
 		return p
 	}
@@ -318,7 +318,7 @@ func (p *spend) under(chain, was chainView, heirs map[*Limit]string) *spend {
 				continue
 			}
 			if _, known := heirs[before]; !known {
-				heirs[before] = chain.heir(before, was.ChainRules)
+				heirs[before] = chain.remainingDestination(before, was.ChainRules)
 			}
 			if heirs[before] == "" {
 				continue
@@ -347,6 +347,6 @@ func (s *restoration) restoreSpend(p *spend) error {
 		return invalid("a spend needs a wallet and a transaction")
 	}
 	p.link(s.state, w)
-	p.count(s.state, w, 1)
+	p.addToTotals(s.state, w, 1)
 	return nil
 }

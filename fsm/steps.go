@@ -61,11 +61,11 @@ func (s Schedule) step(k *Key, class *Class, kind DueKind, n Version, at Time) K
 	case kind == DueRetire:
 		use, _ := s.state.Ledger().Record(k.ID).Version(n)
 		notBefore(WaitDate, max(s.finishIn(class, k, v).At, v.IssuedUntil, s.state.ledger.PeriodsSince).Add(class.AutoDestroy))
-		notBefore(WaitIdle, max(use.LastUsed, use.LastAsked, s.state.recordedSince(class)).Add(class.ProtectInUse))
+		notBefore(WaitIdle, max(use.LastUsed, use.LastAsked, s.state.usesRecordedSince(class)).Add(class.ProtectInUse))
 	default:
 		return step
 	}
-	if s.state.withheld(k) {
+	if s.state.publicKeysWithheld(k) {
 		return KeyStep{Kind: kind, Version: n, WaitsFor: WaitRelease}
 	}
 	return step
@@ -81,7 +81,7 @@ func (d Due) postpone(x *execution, k Key) bool {
 		return false
 	}
 	v, _ := k.Version(d.Version)
-	v.NotBefore = cmp.Or(until, x.state.now.Add(lookAgain))
+	v.NotBefore = cmp.Or(until, x.state.now.Add(recheckDelay))
 	k.putVersion(x, v)
 	return true
 }
@@ -136,7 +136,7 @@ func (s Schedule) Steps(k *Key, now Time) []KeyStep {
 		switch v := &k.Versions[i]; {
 		case s.AwaitsOfficer(k, v):
 			all = append(all, KeyStep{Kind: DueDestroy, Version: v.Version, WaitsFor: WaitOfficer, Stuck: true})
-		case v.Version < k.Primary && k.retires(class, v) && s.finishIn(class, k, v).By == "":
+		case v.Version < k.Primary && k.isRetiredByClass(class, v) && s.finishIn(class, k, v).By == "":
 			all = append(all, KeyStep{Kind: DueRetire, Version: v.Version, WaitsFor: WaitSignOff})
 		}
 	}

@@ -60,7 +60,7 @@ func (s retiring) live(days float64) {
 	}
 }
 
-func (s retiring) hasStates(want ...fsm.KeyState) {
+func (s retiring) wantStates(want ...fsm.KeyState) {
 	s.t.Helper()
 	var got []fsm.KeyState
 	for _, v := range s.key("k").Versions {
@@ -71,7 +71,7 @@ func (s retiring) hasStates(want ...fsm.KeyState) {
 	}
 }
 
-func (s retiring) waitsFor(kind fsm.DueKind, wait fsm.Wait) {
+func (s retiring) wantWait(kind fsm.DueKind, wait fsm.Wait) {
 	s.t.Helper()
 	steps := s.m.State().Schedule().Steps(s.m.State().KeyRecord("k"), s.clock)
 	if !slices.ContainsFunc(steps, func(step fsm.KeyStep) bool { return step.Kind == kind && step.WaitsFor == wait && !step.Stuck }) {
@@ -83,10 +83,10 @@ func TestAnIssuerGoesThroughItsWholeLife(t *testing.T) {
 	for issues, issuedFor := range map[fsm.Issues]float64{fsm.IssuesJWT: 2, fsm.IssuesSSH: 29} {
 		s := newRolling(t, issues)
 		s.live(97)
-		s.hasStates(fsm.StateActive)
+		s.wantStates(fsm.StateActive)
 		s.live(2)
-		s.hasStates(fsm.StateActive, fsm.StatePreActive)
-		s.waitsFor(fsm.DueActivate, fsm.WaitPublication)
+		s.wantStates(fsm.StateActive, fsm.StatePreActive)
+		s.wantWait(fsm.DueActivate, fsm.WaitPublication)
 		if issues == fsm.IssuesSSH {
 			template := webTemplate("user:*")
 			template.Key = "k"
@@ -96,17 +96,17 @@ func TestAnIssuerGoesThroughItsWholeLife(t *testing.T) {
 			s.must(issue)
 		}
 		s.live(1.5)
-		s.hasStates(fsm.StateDeactivated, fsm.StateActive)
+		s.wantStates(fsm.StateDeactivated, fsm.StateActive)
 		s.live(issuedFor - 1.5)
-		s.hasFinished()
+		s.wantFinished()
 		s.live(2)
-		s.hasFinished(1)
+		s.wantFinished(1)
 		s.live(17)
-		s.hasStates(fsm.StateDeactivated, fsm.StateActive)
+		s.wantStates(fsm.StateDeactivated, fsm.StateActive)
 		s.live(3)
-		s.hasStates(fsm.StateDestroyScheduled, fsm.StateActive)
+		s.wantStates(fsm.StateDestroyScheduled, fsm.StateActive)
 		s.live(7)
-		s.hasStates(fsm.StateDestroying, fsm.StateActive)
+		s.wantStates(fsm.StateDestroying, fsm.StateActive)
 	}
 }
 
@@ -121,7 +121,7 @@ func TestAPublicationCountsOnlyWhileTheKeyCanBeFetched(t *testing.T) {
 		"a lockdown": func(s retiring) {
 			s.must(fsm.StartLockdown{Selector: all, Reason: "a drill"})
 			s.live(5)
-			s.waitsFor(fsm.DueActivate, fsm.WaitRelease)
+			s.wantWait(fsm.DueActivate, fsm.WaitRelease)
 			s.approved(fsm.LiftLockdown{Selector: all, Reason: "over"}, custodian("ada"))
 		},
 		"an outage": func(s retiring) {
@@ -139,9 +139,9 @@ func TestAPublicationCountsOnlyWhileTheKeyCanBeFetched(t *testing.T) {
 			s.live(98.5)
 			interrupt(s)
 			s.live(1.75)
-			s.hasStates(fsm.StateActive, fsm.StatePreActive)
+			s.wantStates(fsm.StateActive, fsm.StatePreActive)
 			s.live(0.5)
-			s.hasStates(fsm.StateDeactivated, fsm.StateActive)
+			s.wantStates(fsm.StateDeactivated, fsm.StateActive)
 		})
 	}
 }
@@ -151,13 +151,13 @@ func TestACompromiseSwitchesAtOnce(t *testing.T) {
 	s.live(98.5)
 	s.must(ofK(fsm.ActionCompromise, 1, "stolen"))
 	s.live(0.25)
-	s.hasStates(fsm.StateCompromised, fsm.StateActive)
+	s.wantStates(fsm.StateCompromised, fsm.StateActive)
 }
 
 func TestAnOverdueStepIsStuck(t *testing.T) {
 	s := newRolling(t, "")
 	s.pass(101 * aDay)
-	s.waitsFor(fsm.DueDeactivate, fsm.WaitRotation)
+	s.wantWait(fsm.DueDeactivate, fsm.WaitRotation)
 	if first := s.m.State().Schedule().Steps(s.m.State().KeyRecord("k"), s.clock)[0]; first.Kind != fsm.DueRotate || !first.Stuck {
 		t.Errorf("%+v", first)
 	}
@@ -166,18 +166,18 @@ func TestAnOverdueStepIsStuck(t *testing.T) {
 func TestIdlenessAloneNeverDestroys(t *testing.T) {
 	s := rotated(t, 5, automatic())
 	s.live(100)
-	s.waitsFor(fsm.DueRetire, fsm.WaitSignOff)
+	s.wantWait(fsm.DueRetire, fsm.WaitSignOff)
 	s.must(signOffK)
 	s.live(19)
 	s.must(fsm.ConfirmClock{Time: s.clock})
 	s.live(19)
-	s.hasStates(fsm.StateActive, fsm.StateActive)
+	s.wantStates(fsm.StateActive, fsm.StateActive)
 	s.live(6)
 	s.must(fsm.ConfirmClock{Time: s.clock})
 	s.live(6)
-	s.hasStates(fsm.StateDestroyScheduled, fsm.StateActive)
+	s.wantStates(fsm.StateDestroyScheduled, fsm.StateActive)
 	s.isAskedFor()
-	s.endsHeld(fsm.BecauseAsked)
+	s.wantHeldAfterWait(fsm.BecauseAsked)
 }
 
 func expiring() fsm.Class {
@@ -191,20 +191,20 @@ func TestACancelledDestructionWaitsForANewSignOff(t *testing.T) {
 	lost.live(29)
 	lost.isUsed()
 	lost.live(4)
-	lost.waitsFor(fsm.DueRetire, fsm.WaitIdle)
+	lost.wantWait(fsm.DueRetire, fsm.WaitIdle)
 	lost.live(2)
-	lost.hasStates(fsm.StateDestroyScheduled, fsm.StateActive)
+	lost.wantStates(fsm.StateDestroyScheduled, fsm.StateActive)
 	_, events := lost.apply(cancelK)
 	backup := rotated(t, 5, expiring())
 	backup.hear(events)
 	for _, s := range []retiring{lost, backup} {
 		s.live(100)
-		s.hasFinished()
+		s.wantFinished()
 		s.must(signOffK)
 		s.live(19)
-		s.waitsFor(fsm.DueRetire, fsm.WaitDate)
+		s.wantWait(fsm.DueRetire, fsm.WaitDate)
 		s.live(9)
-		s.hasStates(fsm.StateDestroying, fsm.StateActive)
+		s.wantStates(fsm.StateDestroying, fsm.StateActive)
 	}
 }
 
@@ -222,7 +222,7 @@ func TestACloudCopyIsNeverDestroyedAutomatically(t *testing.T) {
 	s.must(fsm.ExportKey{Name: "k", ID: s.key("k").ID, Version: 1, Form: "f", Recipient: [32]byte{1}, Cloud: fsm.CloudAWS, Destination: "id"})
 	s.must(signOffK)
 	s.live(100)
-	s.hasStates(fsm.StateActive, fsm.StateActive)
+	s.wantStates(fsm.StateActive, fsm.StateActive)
 }
 
 func TestAutomaticDestructionNeedsTheApprovalsToDestroy(t *testing.T) {
@@ -247,7 +247,7 @@ func TestAClassRepeatsTheDestructionsThatARestoreInterrupted(t *testing.T) {
 	scheduled := func() retiring {
 		s := rotated(t, 5, expiring())
 		s.live(32)
-		s.hasStates(fsm.StateDestroyScheduled, fsm.StateActive)
+		s.wantStates(fsm.StateDestroyScheduled, fsm.StateActive)
 		return s
 	}
 	restore := func(s retiring) {
@@ -257,11 +257,11 @@ func TestAClassRepeatsTheDestructionsThatARestoreInterrupted(t *testing.T) {
 
 	s := scheduled()
 	restore(s)
-	s.waitsFor(fsm.DueRetire, fsm.WaitDate)
+	s.wantWait(fsm.DueRetire, fsm.WaitDate)
 	s.live(36) // the data lifetime, auto_destroy and the waiting period all start again
-	s.hasStates(fsm.StateDestroyScheduled, fsm.StateActive)
+	s.wantStates(fsm.StateDestroyScheduled, fsm.StateActive)
 	s.live(2)
-	s.hasStates(fsm.StateDestroying, fsm.StateActive)
+	s.wantStates(fsm.StateDestroying, fsm.StateActive)
 
 	_, cancellation := scheduled().apply(cancelK)
 	for name, history := range map[string]func(retiring){

@@ -25,8 +25,8 @@ type storedKey struct {
 	summed      bool
 	fromDamaged bool // a command has made this record from a damaged one
 
-	mu   sync.Mutex
-	lent weak.Pointer[Key] // the key that storedKey.record returned last
+	mu           sync.Mutex
+	lastReturned weak.Pointer[Key] // the key that storedKey.record returned last
 }
 
 // keyTraits are the fields that many keys have in common.
@@ -184,10 +184,10 @@ func (p *storedKey) record() *Key {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	k := p.lent.Value()
+	k := p.lastReturned.Value()
 	if k == nil {
 		k = p.unpack(new(Key))
-		p.lent = weak.Make(k)
+		p.lastReturned = weak.Make(k)
 	}
 	return k
 }

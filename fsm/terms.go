@@ -47,8 +47,8 @@ func TermsOf(c Command) []Term {
 	return appendTerms(nil, "", reflect.ValueOf(c))
 }
 
-// appendSet adds a term unless its value is zero.
-func appendSet(all []Term, name string, v Value) []Term {
+// appendIfSet adds a term unless its value is zero.
+func appendIfSet(all []Term, name string, v Value) []Term {
 	if reflect.ValueOf(v).IsZero() {
 		return all
 	}
@@ -62,7 +62,7 @@ func appendTerms(all []Term, name string, v reflect.Value) []Term {
 	if v = reflect.Indirect(v); v.IsZero() {
 		return append(all, Term{name, Unset("none")})
 	}
-	if value, whole := wholeValue(v); whole {
+	if value, whole := singleTermValue(v); whole {
 		return append(all, Term{name, value})
 	}
 	if v.Kind() == reflect.Slice {
@@ -81,8 +81,8 @@ func appendTerms(all []Term, name string, v reflect.Value) []Term {
 	return all
 }
 
-// wholeValue returns the value of a field, and reports whether the field is shown as a single term rather than split into its parts.
-func wholeValue(v reflect.Value) (Value, bool) {
+// singleTermValue returns the value of a field, and reports whether the field is shown as a single term rather than split into its parts.
+func singleTermValue(v reflect.Value) (Value, bool) {
 	switch value := v.Interface().(type) {
 	case Time:
 		if life := value.Sub(0); life <= 2*MaxCertificateLife { // see RecordCertificate.requested

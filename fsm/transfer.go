@@ -69,9 +69,9 @@ type Delegation struct {
 	Staked Units  `cbor:"2,keyasint,omitempty"`
 }
 
-// wellFormedKind reports whether the kind is known and fits the fields: a delegation has a Delegation and no
+// hasValidKind reports whether the kind is known and fits the fields: a delegation has a Delegation and no
 // payments, and any other kind has no Delegation.
-func (t *Transfer) wellFormedKind() bool {
+func (t *Transfer) hasValidKind() bool {
 	if t.Kind.delegates() {
 		return isAddress(t.Delegation.To) && t.Delegation.Staked.valid() && len(t.Payments) == 0
 	}
@@ -147,12 +147,12 @@ func (t *Transfer) check(payable func(string) bool) error {
 		return invalid("a memo is text in UTF-8 of at most %d bytes", MaxMemo)
 	case malformed(t.Withdrawal, isWord(t.Withdrawal, maxShort)):
 		return errWithdrawalID()
-	case !t.wellFormedKind(), malformed(t.From, isAddress(t.From)), malformed(t.Contract, isAddress(t.Contract)),
+	case !t.hasValidKind(), malformed(t.From, isAddress(t.From)), malformed(t.Contract, isAddress(t.Contract)),
 		malformed(t.Method, isWord(t.Method, maxShort)), len(t.Inner) > MaxPayments,
 		slices.ContainsFunc(slices.Concat(t.Payments, t.Inner), func(p Payment) bool { return !p.valid(payable) }):
 		return invalid("the decoded transfer is malformed")
 	}
-	return t.checkWithdrawals()
+	return t.checkWalletWithdrawalIDs()
 }
 
 // Hash returns a digest that is the same for transactions that differ only in their nonces, inputs and fees.

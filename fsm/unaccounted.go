@@ -8,8 +8,8 @@ import (
 // A cluster that has lost its latest entries does not know how much of a usage limit they spent. It presumes that
 // they spent the whole limit, until the limit's period ends or an administrator releases the limit.
 
-// presume adds the unspent part of a limit to both spent and presumed, if the limit's window began before the loss.
-func (l Ledger) presume(k *Key, u *Use, limit UseLimit, window Time, spent, presumed *Amount) {
+// presumeSpent adds the unspent part of a limit to both spent and presumed, if the limit's window began before the loss.
+func (l Ledger) presumeSpent(k *Key, u *Use, limit UseLimit, window Time, spent, presumed *Amount) {
 	if lost := l.state.cluster.Unaccounted; k.CreatedAt.Before(lost) && window.Before(lost) && u.Released.Before(lost) {
 		rest := limit.minus(*spent)
 		*spent, *presumed = spent.plus(rest), presumed.plus(rest)
@@ -42,8 +42,8 @@ func (l Ledger) AllUnaccounted() iter.Seq[KeyName] {
 	}
 }
 
-// unaccounted lists the keys whose limits the command releases.
-func (c ReleaseKeys) unaccounted(s *State) (names []KeyName) {
+// unaccountedKeys lists the keys whose limits the command releases.
+func (c ReleaseKeys) unaccountedKeys(s *State) (names []KeyName) {
 	if c.Name != "" {
 		if k := s.KeyRecord(c.Name); k != nil && s.Ledger().Unaccounted(k) {
 			names = append(names, c.Name)
@@ -73,7 +73,7 @@ func (c ReleaseKeys) releaseLimits(x *execution) error {
 	case c.Label != Label{}:
 		detail = " label=" + c.Label.Name + "=" + c.Label.Value
 	}
-	names := c.unaccounted(x.state)
+	names := c.unaccountedKeys(x.state)
 	if len(names) == 0 {
 		return refuse(CodeConflict, "no selected key has a usage limit that is held: there is nothing to release")
 	}

@@ -33,9 +33,9 @@ func (e Event) Urgency() Urgency {
 	return e.Action.Urgency()
 }
 
-// Confirmed counts the devices whose first code was accepted. That code completes an enrolment, which is an
+// CountConfirmed counts the devices whose first code was accepted. That code completes an enrolment, which is an
 // administrative change, but it emits the same event as any login.
-func (fs Factors) Confirmed() (n int) {
+func (fs Factors) CountConfirmed() (n int) {
 	fs.state.factors.Scan(func(_ Actor, f *Factor) bool {
 		if f.Step != 0 {
 			n++

@@ -246,7 +246,7 @@ func (c RecordUse) apply(x *execution) error {
 			if used.Asked {
 				v.LastAsked = x.state.now
 			}
-			v.noteMoves(x.state, &k, used)
+			v.noteWritesAndRewraps(x.state, &k, used)
 		}).put(x.state, k.ID)
 		if validText("", string(used.By), maxActor) != nil { // a refusal would lose the evidence too
 			used.By = ""

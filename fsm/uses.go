@@ -170,7 +170,7 @@ func (l Ledger) rolled(k *Key, presumes bool) Use {
 			u.Class = Spending{Window: start}
 		}
 		if presumes {
-			l.presume(k, &u, class, u.Class.Window, &u.Class.Spent, &u.Class.Presumed)
+			l.presumeSpent(k, &u, class, u.Class.Window, &u.Class.Spent, &u.Class.Presumed)
 		}
 	}
 	limit := l.limitIn(k, u.Limit)
@@ -179,7 +179,7 @@ func (l Ledger) rolled(k *Key, presumes bool) Use {
 		l.roll(k, &u)
 	}
 	if presumes && u.LimitSet.Before(l.state.cluster.Unaccounted) {
-		l.presume(k, &u, limit, u.Window, &u.Limited.Spent, &u.Presumed)
+		l.presumeSpent(k, &u, limit, u.Window, &u.Limited.Spent, &u.Presumed)
 	}
 	return u
 }
@@ -301,7 +301,7 @@ func (l Ledger) walkWorn(yield func(Due) bool) {
 
 // HeldBlock is the block of a process, whether it may be spent or not.
 func (l Ledger) HeldBlock(id KeyID, v Version, node NodeID, boot string) (UseBlock, bool) {
-	u := l.state.uses.limiting(id)
+	u := l.state.uses.getFull(id)
 	if u == nil {
 		return UseBlock{}, false
 	}

@@ -42,11 +42,11 @@ func (t useTable) get(id KeyID) *Use {
 	if b, _ := t.all.Get(id); b != (briefUse{}) {
 		return b.expand(new(Use), id)
 	}
-	return t.limiting(id)
+	return t.getFull(id)
 }
 
-// limiting is a faster get for callers that need only limits and blocks. It may return nil for a record that has neither.
-func (t useTable) limiting(id KeyID) *Use {
+// getFull is a faster get for callers that need only limits and blocks. It may return nil for a record that has neither.
+func (t useTable) getFull(id KeyID) *Use {
 	u, _ := t.full.Get(id)
 	return u
 }
@@ -72,7 +72,7 @@ func (t useTable) scan(yield func(*Use) bool) {
 	var row Use
 	t.all.Scan(func(id KeyID, b briefUse) bool {
 		if b == (briefUse{}) {
-			return yield(t.limiting(id))
+			return yield(t.getFull(id))
 		}
 		return yield(b.expand(&row, id))
 	})

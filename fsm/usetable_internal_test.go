@@ -33,7 +33,7 @@ func TestTheTableOfUsesLosesNothing(t *testing.T) {
 			if old, now := before.uses.get("id"), after.uses.get("id"); !reflect.DeepEqual(old, &first) || !reflect.DeepEqual(now, &second) {
 				t.Errorf("got %+v and then %+v, want %+v and then %+v", old, now, first, second)
 			}
-			if full := after.uses.limiting("id") != nil; full != (i >= brief) {
+			if full := after.uses.getFull("id") != nil; full != (i >= brief) {
 				t.Errorf("%+v is kept in full: %v", second, full)
 			}
 			if after.uses.delete("id"); after.uses.get("id") != nil {

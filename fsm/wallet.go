@@ -60,8 +60,8 @@ type Wallet struct {
 	Completed uint64 `cbor:"100,keyasint,omitempty" level:"3"` // index at which it got its descriptor, if that was after its creation
 }
 
-// Decided is the index of the last entry after which the wallet may refuse what it allowed before.
-func (w *Wallet) Decided() uint64 { return max(w.Revision, w.Narrowed) }
+// LastRestricted is the index of the last entry after which the wallet may refuse what it allowed before.
+func (w *Wallet) LastRestricted() uint64 { return max(w.Revision, w.Narrowed) }
 
 func (w *Wallet) id() KeyName { return w.Key }
 
@@ -91,8 +91,8 @@ func (ws Wallets) All(after KeyName) iter.Seq[*Wallet] {
 // was lost, but they can hardly vouch that no signature was lost, so every new epoch holds every wallet.
 func (ws Wallets) Held(w *Wallet) bool { return w.Epoch != ws.state.cluster.Epoch }
 
-// approval is the rule of a wallet's approvers.
-func (ws Wallets) approval(a Approvers) Approval {
+// approvalRule is the rule of a wallet's approvers.
+func (ws Wallets) approvalRule(a Approvers) Approval {
 	roster, _ := ws.state.Roster()
 	rule := Approval{Operation: approveWallet, Quorum: cmp.Or(a.Count, roster.Threshold), Passkeys: a.Passkeys}
 	if a.group() != CustodiansGroup {
@@ -107,18 +107,18 @@ func (ws Wallets) Approvers(name KeyName) (all []Who) {
 	if w == nil {
 		return nil
 	}
-	for _, m := range ws.state.Approvals().members(ws.approval(w.Rules.Approvers), nil) {
+	for _, m := range ws.state.Approvals().members(ws.approvalRule(w.Rules.Approvers), nil) {
 		all = append(all, m.Who)
 	}
 	return all
 }
 
-// approvals lists the distinct rules of all wallets' approvers.
-func (ws Wallets) approvals() (all []Approval) {
+// approvalRules lists the distinct rules of all wallets' approvers.
+func (ws Wallets) approvalRules() (all []Approval) {
 	seen := map[Approvers]bool{}
 	for w := range ws.All("") {
 		if a := w.Rules.Approvers; !seen[a] {
-			seen[a], all = true, append(all, ws.approval(a))
+			seen[a], all = true, append(all, ws.approvalRule(a))
 		}
 	}
 	return all
@@ -148,8 +148,8 @@ func (a *attempt) permitRescue(state KeyState) Permission {
 	return denyUse(CodeState, "the wallet is %s and signs nothing; %s", state, remedy(state))
 }
 
-// SignsBy is the action by which a wallet's key signs in its present state.
-func (k *Key) SignsBy() Action {
+// SigningAction is the action by which a wallet's key signs in its present state.
+func (k *Key) SigningAction() Action {
 	if state := k.PrimaryVersion().State; state == StateCompromised || state == StateDeactivated {
 		return OpSignRescue
 	}
@@ -175,20 +175,20 @@ func (n *NewWallet) check(x *execution, c CreateKey, from origin) error {
 		return invalid("a wallet cannot be exportable")
 	case c.RotateEvery != 0:
 		return Key{Name: c.Name}.errWalletRotation()
-	case !n.addressed() || max(len(a.Network), len(a.Script)) > maxShort:
+	case !n.hasExpectedAddress() || max(len(a.Network), len(a.Script)) > maxShort:
 		return invalid("the wallet's account is malformed")
 	case x.state.wallets.Len() >= MaxWallets:
 		return refuse(CodeLimit, "there are %d wallets, which is the limit: an HD wallet has many addresses", MaxWallets)
 	}
-	err := cmp.Or(validText("the xpub", a.Extended, maxExtended), n.Rules.check(a, x.state.destinations()))
-	if err = cmp.Or(err, x.state.AddressLists().fit(&n.Rules, a)); err != nil {
+	err := cmp.Or(validText("the xpub", a.Extended, maxExtended), n.Rules.check(a, x.state.destinationValidator()))
+	if err = cmp.Or(err, x.state.AddressLists().checkNamedLists(&n.Rules, a)); err != nil {
 		return err
 	}
 	if from.elsewhere() && x.state.hasPrivateKey(c.Material.PublicKey) {
 		return refuse(CodeExists, "the cluster has this private key under another name, where a wallet's rules would not apply: "+
 			"existing keys are not converted, so create a new wallet and move the funds to it")
 	}
-	return x.state.Wallets().approval(n.Rules.Approvers).attainable(x)
+	return x.state.Wallets().approvalRule(n.Rules.Approvers).attainable(x)
 }
 
 // hasPrivateKey reports whether any version of any key holds the private key that matches public. It scans every key.
@@ -204,8 +204,8 @@ func (k *Key) hasPrivateKey(public []byte) bool {
 	return slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return len(v.Blob) > 0 && bytes.Equal(v.PublicKey, public) })
 }
 
-// notAWallet refuses to import a wallet's private key again as any kind of key, because the copy would bypass the wallet's rules.
-func (x *execution) notAWallet(m Material) error {
+// checkNotWalletKey refuses to import a wallet's private key again as any kind of key, because the copy would bypass the wallet's rules.
+func (x *execution) checkNotWalletKey(m Material) error {
 	if len(m.Blob) == 0 || len(m.PublicKey) == 0 {
 		return nil
 	}
@@ -248,14 +248,14 @@ func (r *WalletRules) hash() string {
 	return fmt.Sprintf("sha256:%x", sha256.Sum256(must(encoding.Marshal(r))))
 }
 
-// confirmEmpty asks a wallet's approvers before its destruction is scheduled. No node can see a balance.
-func (c ChangeKey) confirmEmpty(x *execution, k Key) error {
+// demandEmptyConfirmation asks a wallet's approvers before its destruction is scheduled. No node can see a balance.
+func (c ChangeKey) demandEmptyConfirmation(x *execution, k Key) error {
 	w := x.state.Wallets().Of(k.Name)
 	if w == nil || c.Action != ActionDestroy {
 		return nil
 	}
 	return x.need("the key is a wallet: approving confirms that it is empty, on every chain and at every address, and that nobody will pay "+
-		"to it again", x.state.Wallets().approval(w.Rules.Approvers))
+		"to it again", x.state.Wallets().approvalRule(w.Rules.Approvers))
 }
 
 // forgetWallet removes everything about a wallet whose key is destroyed. The lifecycle log keeps its history.
@@ -264,23 +264,24 @@ func (s *State) forgetWallet(name KeyName) {
 	if w == nil {
 		return
 	}
-	for _, spend := range ofWallet(s.spends, name) {
+	for _, spend := range recordsOfWallet(s.spends, name) {
 		spend.remove(s, w)
 	}
-	for _, used := range ofWallet(s.withdrawals, name) {
+	for _, used := range recordsOfWallet(s.withdrawals, name) {
 		used.remove(s)
 	}
-	for _, a := range ofWallet(s.allowances, name) {
+	for _, a := range recordsOfWallet(s.allowances, name) {
 		a.remove(s)
 	}
 	s.wallets.Delete(name)
 }
 
-// inWallet returns the id of a record that belongs to a wallet. No name contains a space, so the ids of one wallet sort next to each other.
-func inWallet(name KeyName, id string) string { return string(name) + " " + id }
+// walletRecordID returns the id of a record that belongs to a wallet. No name contains a space, so the ids of one wallet sort next to each
+// other.
+func walletRecordID(name KeyName, id string) string { return string(name) + " " + id }
 
-func ofWallet[V any](table sorted[string, V], name KeyName) (all []V) {
-	prefix := inWallet(name, "")
+func recordsOfWallet[V any](table sorted[string, V], name KeyName) (all []V) {
+	prefix := walletRecordID(name, "")
 	table.Ascend(prefix, func(id string, v V) bool {
 		if !strings.HasPrefix(id, prefix) {
 			return false

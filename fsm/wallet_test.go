@@ -120,7 +120,7 @@ func (x *exchange) try(c fsm.SignTransfer) (fsm.Result, []fsm.Event) {
 	}
 	s, op := x.m.State().At(x.clock), fsm.OpSignTransfer
 	if k := s.KeyRecord(c.Name); k != nil {
-		op = k.SignsBy()
+		op = k.SigningAction()
 	}
 	told := s.Wallets().Assess(&c, op, x.app.id)
 	r, events := x.applyEntry(fsm.Entry{Command: c.Command(op), Actor: x.app.id, Credential: x.app.shown})
@@ -182,7 +182,7 @@ func spentIn(s *fsm.State) string {
 	return strings.Join(all, " ")
 }
 
-func (x *exchange) hasSpent(want string) {
+func (x *exchange) wantSpent(want string) {
 	x.t.Helper()
 	if got := x.spent(); got != want {
 		x.t.Fatalf("spent %s, want %s", got, want)
@@ -455,7 +455,7 @@ func TestOnlyTighterRulesNeedNoApprovers(t *testing.T) {
 		}, "counted apart"},
 	} {
 		next := base(c.change)
-		if got := next.Loosens(&was, fsm.Ethereum); !strings.Contains(got, c.says) || (got == "") != (c.says == "") {
+		if got := next.WhyLooser(&was, fsm.Ethereum); !strings.Contains(got, c.says) || (got == "") != (c.says == "") {
 			t.Errorf("change %d: %q, want %q", i, got, c.says)
 		}
 	}
@@ -470,7 +470,7 @@ func TestChangingRules(t *testing.T) {
 	if r := x.must(setRules(tight)); r.Barrier != r.Index || x.m.State().Barriers().LastRestriction() != r.Index {
 		t.Errorf("a tightening is no restriction: %+v", r)
 	}
-	x.hasSpent("5 900 0.002") // striking an address does not free what it was paid
+	x.wantSpent("5 900 0.002") // striking an address does not free what it was paid
 	x.reload()
 	x.expect(withFee(ether(0, "5", shop), "0.002"), fsm.CodeBudget, "limit of 4")
 	x.expect(dollars(2, "101", shop, fsm.NoAllowance), fsm.CodeBudget, "spent 900")
@@ -483,7 +483,7 @@ func TestChangingRules(t *testing.T) {
 		t.Errorf("an approval from before the latest change: %s", r.Code)
 	}
 	x.approved(setRules(hotRules()), x.olga, x.omar)
-	x.hasSpent("5 900 0.002")
+	x.wantSpent("5 900 0.002")
 
 	x.wait(2 * time.Hour)
 	x.approved(setRules(changed(hotRules(), func(r *fsm.WalletRules) { r.Period = time.Hour })), x.olga, x.omar)
@@ -576,7 +576,7 @@ func TestANewEpochHoldsWallets(t *testing.T) {
 	x.beginEpoch()
 	x.expect(lost, fsm.CodeState, "is held")
 	x.approved(fsm.ReleaseWallet{Name: "hot"}, x.olga, x.omar)
-	x.hasSpent("5 0 0.001")
+	x.wantSpent("5 0 0.001")
 	x.expect(lost, fsm.CodeDenied, "before the wallet was released")
 	x.signs(confirmed(ether(1, "5", shop), "w2", x.clock))
 }
@@ -598,7 +598,7 @@ func TestARestoreKeepsTighterRules(t *testing.T) {
 			want = c.rules
 		}
 		got := s.Wallets().Of("hot").Rules
-		differs := got.Loosens(&want, fsm.Ethereum) + want.Loosens(&got, fsm.Ethereum)
+		differs := got.WhyLooser(&want, fsm.Ethereum) + want.WhyLooser(&got, fsm.Ethereum)
 		if taken.Applied != c.applied || s.Cluster().Hold.Holds(s.KeyRecord("hot")) != c.held || differs != "" {
 			t.Errorf("%s: %+v", name, taken)
 		}

@@ -129,7 +129,7 @@ func (a *adversary) command(m move) fsm.SignTransfer {
 // propose does what a node does with a request to sign.
 func (a *adversary) propose(by caller, m move) (fsm.Result, []fsm.Event) {
 	c, s := a.command(m), a.m.State().At(a.clock)
-	op := s.KeyRecord(c.Name).SignsBy()
+	op := s.KeyRecord(c.Name).SigningAction()
 	if a.vets {
 		for _, id := range s.Wallets().Vet(&c, op, by.id).Supersedes {
 			a.by(by, fsm.CodeOK, fsm.DecideRequest{ID: id})

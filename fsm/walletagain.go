@@ -12,7 +12,7 @@ import (
 // SignedByWallet reports whether the event records a transaction or a message that a wallet has signed.
 func (e Event) SignedByWallet() bool { return e.InWalletHistory() && e.To != coinsEvent }
 
-// InWalletHistory reports whether CountAgain needs the event: it records a wallet's signature, or the coins of a large transaction.
+// InWalletHistory reports whether RecountSignatures needs the event: it records a wallet's signature, or the coins of a large transaction.
 func (e Event) InWalletHistory() bool {
 	return (e.Action == OpSignTransfer || e.Action == OpSignRescue) && strings.HasPrefix(e.Subject, WalletSubject(""))
 }
@@ -33,11 +33,11 @@ type Recounted struct {
 	Unlisted int
 }
 
-// CountAgain adds what wallets signed in a lost epoch to their limits, withdrawal ids, allowances and history, on
+// RecountSignatures adds what wallets signed in a lost epoch to their limits, withdrawal ids, allowances and history, on
 // a state that no node serves yet. No rule is checked, because the signatures already exist. Each signature takes
 // one log index, starting at index. Duplicate events are ignored, and so are events that are not signatures of a
 // wallet in this state. backup is the state as it was saved, before the restore advanced its time.
-func (m *Machine) CountAgain(index uint64, now Time, backup *State, lost []Event) (all []Recounted, events []Event) {
+func (m *Machine) RecountSignatures(index uint64, now Time, backup *State, lost []Event) (all []Recounted, events []Event) {
 	byWallet, coins := map[KeyName]*recount{}, coinsByTransaction(lost)
 	for _, e := range distinctSignatures(lost) {
 		k := m.work.KeyRecordByID(KeyID(e.SubjectID))
@@ -48,8 +48,8 @@ func (m *Machine) CountAgain(index uint64, now Time, backup *State, lost []Event
 			byWallet[k.Name] = newRecount(m.work, backup, k)
 		}
 		x := m.alone(index, Entry{Command: SignTransfer{}.Command(e.Action), Actor: e.Actor, Time: now}, e.Time)
-		m.work.slideTo(min(e.Time, m.work.now)) // count the signature in the window that it was first counted in
-		parts := append(slices.Clone(coins[e.transaction()]), e)
+		m.work.slideWindowsTo(min(e.Time, m.work.now)) // count the signature in the window that it was first counted in
+		parts := append(slices.Clone(coins[e.transactionKey()]), e)
 		whole, _ := WithCoins(parts)
 		byWallet[k.Name].add(x, ReadSigned(whole[0]))
 		for _, part := range parts {
@@ -58,7 +58,7 @@ func (m *Machine) CountAgain(index uint64, now Time, backup *State, lost []Event
 		events = append(events, x.events...)
 		index++
 	}
-	m.work.slide()
+	m.work.slideWindows()
 	for _, r := range byWallet {
 		all = append(all, r.Recounted)
 	}
@@ -84,8 +84,8 @@ func distinctSignatures(events []Event) (all []Event) {
 	return all
 }
 
-// transaction identifies the transaction that an event of a wallet's history belongs to.
-func (e Event) transaction() string { return e.SubjectID + " " + ReadSigned(e).ID }
+// transactionKey identifies the transaction that an event of a wallet's history belongs to.
+func (e Event) transactionKey() string { return e.SubjectID + " " + ReadSigned(e).ID }
 
 // coinsByTransaction groups the events that list the coins of large transactions by transaction, and drops duplicates.
 func coinsByTransaction(events []Event) map[string][]Event {
@@ -95,7 +95,7 @@ func coinsByTransaction(events []Event) map[string][]Event {
 			continue
 		}
 		e.Detail = e.Fields().Without(firstAt).String()
-		id := e.transaction()
+		id := e.transactionKey()
 		if !slices.ContainsFunc(all[id], func(known Event) bool { return known.Detail == e.Detail }) {
 			all[id] = append(all[id], e)
 		}
@@ -116,7 +116,7 @@ func newRecount(s, backup *State, k *Key) *recount {
 	if backup.KeyRecordByID(k.ID) == nil {
 		return r
 	}
-	for _, p := range ofWallet(backup.spends, k.Name) {
+	for _, p := range recordsOfWallet(backup.spends, k.Name) {
 		if _, has := s.spends.Get(p.id()); !has {
 			p.put(s, s.Wallets().Of(k.Name))
 		}
@@ -124,7 +124,7 @@ func newRecount(s, backup *State, k *Key) *recount {
 			r.spendOf[g.ID] = p
 		}
 	}
-	for _, u := range ofWallet(backup.withdrawals, k.Name) {
+	for _, u := range recordsOfWallet(backup.withdrawals, k.Name) {
 		if _, has := s.withdrawals.Get(u.id()); !has {
 			u.put(s)
 		}
@@ -132,11 +132,11 @@ func newRecount(s, backup *State, k *Key) *recount {
 	return r
 }
 
-// join returns the spend that a lost transaction belongs to, and the inputs that it shares with every transaction
+// findSpend returns the spend that a lost transaction belongs to, and the inputs that it shares with every transaction
 // that it replaces. A later replacement must consume one of the shared inputs, so listing too many would let a
 // withdrawal be paid twice. shared is empty if the log shows no shared input.
-func (r *recount) join(s *State, c *SignTransfer, replaces string) (before *spend, shared []string) {
-	before, shared = s.Wallets().replaced(c, c.Transfer.Hash()), c.Consumes
+func (r *recount) findSpend(s *State, c *SignTransfer, replaces string) (before *spend, shared []string) {
+	before, shared = s.Wallets().spendToJoin(c, c.Transfer.Hash()), c.Consumes
 	earlier := r.spendOf[replaces]
 	if earlier != nil && replaces != "" {
 		p, live := s.spends.Get(earlier.id())
@@ -154,8 +154,8 @@ func (r *recount) join(s *State, c *SignTransfer, replaces string) (before *spen
 	if linked {
 		shared = intersection(before.Consumes, shared)
 	}
-	for _, id := range c.Transfer.withdrawals() { // as in decision.byWithdrawal
-		used, has := s.withdrawals.Get(inWallet(c.Name, id))
+	for _, id := range c.Transfer.walletWithdrawalIDs() { // as in decision.checkWalletWithdrawalReuse
+		used, has := s.withdrawals.Get(walletRecordID(c.Name, id))
 		if !has || used.Spend == before.Index || replaces == "" && used.Last != c.ID {
 			continue
 		}
@@ -179,18 +179,18 @@ func intersection(a, b []string) []string {
 
 func (r *recount) add(x *execution, t SignedTransaction) {
 	s, w := x.state, x.state.Wallets().Of(r.Wallet)
-	c, chain := r.command(w, t), w.chain(t.ChainID)
+	c, chain := r.rebuildCommand(w, t), w.chain(t.ChainID)
 	hash := c.Transfer.Hash()
-	before, shared := r.join(s, &c, t.Replaces)
+	before, shared := r.findSpend(s, &c, t.Replaces)
 	if len(shared) == 0 { // only the same transaction can join this one: see Rejoin
 		shared = []string{c.Transfer.lostPrefix() + formatUint(x.index)}
 	}
 	// Without Rules and Approval, a fee bump needs whatever approval the transfer itself would need.
-	g := signing{Transfer: hash, Payments: chain.counted(&c.Transfer), Fee: c.Fee, ID: t.ID, At: x.first}
+	g := signing{Transfer: hash, Payments: chain.countedPayments(&c.Transfer), Fee: c.Fee, ID: t.ID, At: x.first}
 	if s.FeatureLevel() >= WayOutLevel {
 		g.By = cmp.Or(cmp.Or(before.signing(hash), &g).By, x.entry.Actor)
 	}
-	next := before.with(g, shared)
+	next := before.withSigning(g, shared)
 	next.Consumes = shared
 	if len(before.Signings) == 0 {
 		next.Index = x.index
@@ -212,8 +212,8 @@ func (r *recount) add(x *execution, t SignedTransaction) {
 	}
 }
 
-// command rebuilds as much of a transaction as its event has.
-func (r *recount) command(w *Wallet, t SignedTransaction) SignTransfer {
+// rebuildCommand rebuilds as much of a transaction as its event has.
+func (r *recount) rebuildCommand(w *Wallet, t SignedTransaction) SignTransfer {
 	chain := w.chain(t.ChainID)
 	c := SignTransfer{Name: w.Key, ID: t.ID, Fee: UnitsOf(Decimal(t.MaxFee).units(chain.coin().Decimals)), Transfer: Transfer{
 		Kind: t.Kind, ChainID: t.ChainID, From: t.From, Contract: t.Contract, Method: t.Method, Withdrawal: t.Withdrawal,
@@ -263,14 +263,14 @@ func (t *Transfer) lostPrefix() string {
 // hasID reports whether the transaction has the given id. The proposer decides this, because replicas never see the transaction's bytes.
 func (ws Wallets) Rejoin(c *SignTransfer, hasID func(string) bool) {
 	prefix := c.Transfer.lostPrefix()
-	for _, id := range c.Transfer.withdrawals() { // an id can outlive its spend
-		u, has := ws.state.withdrawals.Get(inWallet(c.Name, id))
+	for _, id := range c.Transfer.walletWithdrawalIDs() { // an id can outlive its spend
+		u, has := ws.state.withdrawals.Get(walletRecordID(c.Name, id))
 		if has && len(u.Consumes) == 1 && strings.HasPrefix(u.Consumes[0], prefix) && hasID(u.Last) {
 			c.Consumes = u.Consumes
 			return
 		}
 	}
-	prefix = inWallet(c.Name, prefix)
+	prefix = walletRecordID(c.Name, prefix)
 	ws.state.windows.consumed.Ascend(prefix, func(consumed string, p *spend) bool {
 		inside := strings.HasPrefix(consumed, prefix)
 		if inside && slices.ContainsFunc(p.Signings, func(g signing) bool { return hasID(g.ID) }) {

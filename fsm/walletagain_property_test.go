@@ -97,7 +97,7 @@ func (d *payoutDesk) judge(s *fsm.State, c fsm.SignTransfer) fsm.Result {
 func (d *payoutDesk) restore(backup *fsm.State, lost []fsm.Event) (recounted []fsm.Event) {
 	d.m = restored(d.t, snapshot(d.t, backup))
 	d.beginEpoch()
-	_, recounted = d.m.CountAgain(d.index+1, d.clock, backup, lost)
+	_, recounted = d.m.RecountSignatures(d.index+1, d.clock, backup, lost)
 	d.index = max(d.index, d.m.Publish().Applied())
 	d.approved(fsm.ReleaseWallet{Name: "hot"}, d.olga, d.omar)
 	d.wait(2 * time.Second) // confirmations must be newer than the release
@@ -212,7 +212,7 @@ func TestARestoredFeeBumpKeepsOnlyTheSharedInputs(t *testing.T) {
 				d.expect(d.command(payout{"w1", inputs, 1, 3}), fsm.CodeDenied, "signed already")
 			}
 			d.signs(d.command(payout{"w1", "ad", 1, 3}))
-			d.hasSpent("1 0.00000003")
+			d.wantSpent("1 0.00000003")
 		})
 	}
 }
@@ -244,5 +244,5 @@ func TestARestoredFeeBumpWithUnknownInputsIsOnlyRepeated(t *testing.T) {
 	repeat := from("ac")
 	x.m.State().Wallets().Rejoin(&repeat, func(id string) bool { return id == "ac" })
 	x.signs(repeat)
-	x.hasSpent("1 0.00001")
+	x.wantSpent("1 0.00001")
 }

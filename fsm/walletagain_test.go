@@ -25,7 +25,7 @@ func (x *exchange) loses(sign func(signs func(fsm.SignTransfer))) (lost []fsm.Ev
 }
 
 func (x *exchange) countAgain(lost []fsm.Event) ([]fsm.Recounted, []fsm.Event) {
-	counted, events := x.m.CountAgain(x.index+1, x.clock, x.m.State(), lost)
+	counted, events := x.m.RecountSignatures(x.index+1, x.clock, x.m.State(), lost)
 	x.index = max(x.index, x.m.Publish().Applied())
 	x.reload()
 	return counted, events
@@ -55,20 +55,20 @@ func TestARestoreCountsWhatWalletsSigned(t *testing.T) {
 	if diff := cmp.Diff([]fsm.Recounted{{Wallet: "hot", Signatures: 4}}, counted); diff != "" || len(events) != 4 {
 		t.Fatalf("%d events\n%s", len(events), diff)
 	}
-	x.hasSpent("7 10.5 0.006")
+	x.wantSpent("7 10.5 0.006")
 	if got := events[1].SignedAt(); got != lost[1].Time || len(x.m.State().Wallets().Allowances("hot")) != 1 {
 		t.Errorf("the history has %+v", got)
 	}
 	x.expect(withdrawing(3, "5", "w1"), fsm.CodeDenied, "was signed already")
 	x.signs(withFee(withdrawing(1, "5", "w1"), "0.004"))
-	x.hasSpent("7 10.5 0.007")
+	x.wantSpent("7 10.5 0.007")
 
 	// A second restore from the same backup has the logs of both epochs. Signatures keep their first time.
 	x.m, x.clock = restored(t, saved), first.Add(aDay+time.Minute)
 	if counted, _ := x.countAgain(append(events, lost...)); counted[0].Signatures != 4 {
 		t.Errorf("%+v", counted)
 	}
-	x.hasSpent("5 10.5 0.004")
+	x.wantSpent("5 10.5 0.004")
 }
 
 func TestARestoreCountsAgainstTheRestoredRules(t *testing.T) {
@@ -89,5 +89,5 @@ func TestARestoreCountsAgainstTheRestoredRules(t *testing.T) {
 	if diff := cmp.Diff([]fsm.Recounted{{Wallet: "hot", Signatures: 2, Unlisted: 1}}, counted); diff != "" {
 		t.Error(diff)
 	}
-	x.hasSpent("1 3 0.002")
+	x.wantSpent("1 3 0.002")
 }

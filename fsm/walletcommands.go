@@ -21,7 +21,7 @@ func (c SetWalletRules) key() KeyName { return c.Name }
 func (c SetWalletRules) basis(s *State) any {
 	w := s.Wallets().Of(c.Name)
 	all := []uint64{w.Revision}
-	for _, l := range s.AddressLists().unguarded(&c.Rules, &w.Rules) {
+	for _, l := range s.AddressLists().newlyNamedLists(&c.Rules, &w.Rules) {
 		if !l.Kind.Deny {
 			all = append(all, l.Created, l.Changed)
 		}
@@ -39,25 +39,26 @@ func (c SetWalletRules) apply(x *execution) error {
 		return err
 	}
 	lists := x.state.AddressLists()
-	if err := cmp.Or(c.Rules.check(was.Account, x.state.destinations()), ValidReason(c.Reason), lists.fit(&c.Rules, was.Account)); err != nil {
+	if err := cmp.Or(c.Rules.check(was.Account, x.state.destinationValidator()), ValidReason(c.Reason),
+		lists.checkNamedLists(&c.Rules, was.Account)); err != nil {
 		return err
 	}
 	if err := c.checkDescriptor(was); err != nil {
 		return err
 	}
 	if c.Rules.Approvers != was.Rules.Approvers {
-		if err := ws.approval(c.Rules.Approvers).attainable(x); err != nil {
+		if err := ws.approvalRule(c.Rules.Approvers).attainable(x); err != nil {
 			return err
 		}
 	}
 	x.asked = true // tighter rules need no approval
 	change := "tighter"
-	if why := c.Rules.Loosens(&was.Rules, was.Account.Chain); why != "" {
+	if why := c.Rules.WhyLooser(&was.Rules, was.Account.Chain); why != "" {
 		change = "approved"
-		for _, l := range lists.unguarded(&c.Rules, &was.Rules) {
+		for _, l := range lists.newlyNamedLists(&c.Rules, &was.Rules) {
 			why += fmt.Sprintf("; the list %s has %d addresses", l.Name, l.Count)
 		}
-		if err := cmp.Or(x.need(why, ws.approval(was.Rules.Approvers)), x.demand(key.Class, x.deed.Action)); err != nil {
+		if err := cmp.Or(x.need(why, ws.approvalRule(was.Rules.Approvers)), x.demand(key.Class, x.deed.Action)); err != nil {
 			return err
 		}
 	}
@@ -75,7 +76,7 @@ func (c SetWalletRules) apply(x *execution) error {
 		next.Widest = max(was.Widest, was.Rules.Addresses)
 	}
 	change += c.fixDescriptor(x, was, &next)
-	x.state.recount(was, &next)
+	x.state.replaceWalletRules(was, &next)
 	x.result.KeyID = k.ID
 	x.emit(Event{
 		Subject: keySubject(k.Name), SubjectID: string(k.ID), From: was.Rules.hash(), To: next.Rules.hash(), Reason: c.Reason,
@@ -89,9 +90,9 @@ func (c SetWalletRules) apply(x *execution) error {
 func (c SetWalletRules) replay(r *restore) Taken {
 	w := r.state.Wallets().Of(c.Name)
 	switch {
-	case w == nil || w.Rules.Loosens(&c.Rules, w.Account.Chain) == "":
+	case w == nil || w.Rules.WhyLooser(&c.Rules, w.Account.Chain) == "":
 		return Taken{}
-	case c.Rules.Loosens(&w.Rules, w.Account.Chain) == "":
+	case c.Rules.WhyLooser(&w.Rules, w.Account.Chain) == "":
 		return r.repeat(keySubject(c.Name), c)
 	}
 	r.cannot("its rules were changed, and allow less in part: set them again (conclave wallet set-rules)")
@@ -126,7 +127,7 @@ func (c ReleaseWallet) apply(x *execution) error {
 	} else if !was.Stopped {
 		return refuse(CodeConflict, "wallet %s is not held", c.Name)
 	}
-	if err := x.need(why, ws.approval(was.Rules.Approvers)); err != nil {
+	if err := x.need(why, ws.approvalRule(was.Rules.Approvers)); err != nil {
 		return err
 	}
 	k := *key
@@ -153,7 +154,7 @@ type RecordWalletBackup struct {
 func (RecordWalletBackup) by(s *State, from NodeID) bool { return s.enrolled(from) }
 
 func (c RecordWalletBackup) apply(x *execution) error {
-	for _, w := range x.state.Wallets().FirstIn(c.Index) {
+	for _, w := range x.state.Wallets().FirstBackedUpBy(c.Index) {
 		next := *w
 		next.BackedUp = true
 		x.state.wallets.Set(w.Key, &next)
@@ -162,8 +163,8 @@ func (c RecordWalletBackup) apply(x *execution) error {
 	return nil
 }
 
-// FirstIn lists the wallets that a backup at the given index contains, and that are not known to be in any other backup.
-func (ws Wallets) FirstIn(backup uint64) (all []*Wallet) {
+// FirstBackedUpBy lists the wallets that a backup at the given index contains, and that are not known to be in any other backup.
+func (ws Wallets) FirstBackedUpBy(backup uint64) (all []*Wallet) {
 	for w := range ws.All("") {
 		if !w.BackedUp && max(w.Created, w.Completed) <= backup {
 			all = append(all, w)

@@ -20,20 +20,20 @@ type decision struct {
 	wallet *Wallet
 	chain  chainView // empty if the rules do not list the transfer's chain
 
-	fee      *big.Int // with the estimate of data fees
-	terms    Terms
-	payments []Payment // the payments that count against limits
-	consumes []string  // the part of Consumes that the spend keeps: see byWithdrawal
-	revives  string    // the id of a transaction outside the window that it replaces
-	before   *spend    // the spend that the transaction joins
-	known    *signing  // the same transfer's signing in that spend; nil unless this is a fee bump or a repeat
-	signing  signing
-	rescue   *OpenRescue // the open rescue after this transaction, if that rescue allows it
-	waived   bool        // below WayOutLevel: its payments are taken for a cancellation, and do not count
-	routine  bool        // see Assessment
-	crowded  bool        // its spend has no room for another transfer
+	fee               *big.Int // with the estimate of data fees
+	terms             Terms
+	payments          []Payment // the payments that count against limits
+	consumes          []string  // the part of Consumes that the spend keeps: see checkWalletWithdrawalReuse
+	replacedExpiredID string    // the id of a transaction outside the window that it replaces
+	before            *spend    // the spend that the transaction joins
+	known             *signing  // the same transfer's signing in that spend; nil unless this is a fee bump or a repeat
+	signing           signing
+	rescue            *OpenRescue // the open rescue after this transaction, if that rescue allows it
+	waived            bool        // below WayOutLevel: its payments are taken for a cancellation, and do not count
+	routine           bool        // see Assessment
+	spendFull         bool        // its spend has no room for another transfer
 
-	duplicate *withdrawal // the id for which byWithdrawal has refused
+	duplicate *withdrawal // the id for which checkWalletWithdrawalReuse has refused
 	oversized error       // set if the transaction would exceed a limit even in an empty window
 
 	accepted map[string]Time // when each confirmation that was verified was issued, by its withdrawal id
@@ -57,20 +57,21 @@ func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action, by Actor) (
 	if d.key, d.wallet, err = ws.find(c.Name); err != nil {
 		return d, err
 	}
-	if err := cmp.Or(c.check(ws.state.destinations()), d.wallet.Account.Chain.row().checkKind(&c.Transfer)); err != nil {
+	if err := cmp.Or(c.check(ws.state.destinationValidator()), d.wallet.Account.Chain.row().checkKind(&c.Transfer)); err != nil {
 		return d, err
 	}
 	d.prepare()
 	if len(c.Transfer.Payments) > 1 && len(d.detail()) > maxRestriction {
 		return d, invalid("the transaction's payments do not fit into one event of the lifecycle log: split it into several")
 	}
-	if err := firstRefusal(d.byState, d.byRange); err != nil {
+	if err := firstRefusal(d.checkState, d.checkAddressRange); err != nil {
 		return d, err
 	}
 	if op == OpSignRescue {
-		return d, cmp.Or(d.byRescue(), d.byWithdrawal())
+		return d, cmp.Or(d.checkRescue(), d.checkWalletWithdrawalReuse())
 	}
-	err = firstRefusal(d.byStop, d.byRules, d.byWithdrawal, d.byRoom) // replay needs this order; Assessment.classify reorders
+	// Replay needs this order; Assessment.classify reorders.
+	err = firstRefusal(d.checkNotStopped, d.checkRules, d.checkWalletWithdrawalReuse, d.checkCapacity)
 	return d, err
 }
 
@@ -83,8 +84,8 @@ func firstRefusal(steps ...func() error) error {
 	return nil
 }
 
-// byState refuses the transaction if the wallet's state forbids every signature.
-func (d *decision) byState() error {
+// checkState refuses the transaction if the wallet's state forbids every signature.
+func (d *decision) checkState() error {
 	if by := d.key.suspension(); by.Index != 0 { // Permit would advise a rotation
 		return refuse(CodeState, "wallet %s is suspended (%s), and signs nothing until it is resumed (conclave key resume)",
 			d.Name, clip(by.Reason))
@@ -103,7 +104,7 @@ func (d *decision) byState() error {
 	return nil
 }
 
-func (d *decision) byRange() error {
+func (d *decision) checkAddressRange() error {
 	addresses := d.wallet.Rules.Addresses
 	if d.wallet.RescueAt(d.state.now) != nil {
 		addresses = d.wallet.Range()
@@ -114,8 +115,8 @@ func (d *decision) byRange() error {
 	return nil
 }
 
-func (d *decision) byRules() error {
-	return firstRefusal(d.byKind, d.byDenyLists, d.byChange, d.byLimits)
+func (d *decision) checkRules() error {
+	return firstRefusal(d.checkListed, d.checkDenyLists, d.checkChange, d.checkLimits)
 }
 
 // prepare works out what the transaction would add to the state.
@@ -126,7 +127,7 @@ func (d *decision) prepare() {
 	d.fee = d.chain.Fees.DataPerByte.units(coin.Decimals)
 	d.fee.Mul(d.fee, big.NewInt(int64(d.Size))).Add(d.fee, d.Fee.Int())
 
-	d.before, d.payments, d.consumes = d.state.Wallets().replaced(d.SignTransfer, hash), d.chain.counted(t), d.Consumes
+	d.before, d.payments, d.consumes = d.state.Wallets().spendToJoin(d.SignTransfer, hash), d.chain.countedPayments(t), d.Consumes
 	d.known = d.before.signing(hash)
 	if d.known == nil && d.chain.family.exclusion == byBytes && len(d.before.Signings) > 0 {
 		// These are the same bytes, described differently, for example without their withdrawal id. They are treated as
@@ -135,14 +136,15 @@ func (d *decision) prepare() {
 		hash, d.payments = d.known.Transfer, d.known.Payments
 	}
 
-	d.terms = Terms{Family: d.chain.family.inTerms(), Network: d.wallet.Account.Network, Assets: []Asset{coin}}
+	d.terms = Terms{Family: d.chain.family.nameInTerms(), Network: d.wallet.Account.Network, Assets: []Asset{coin}}
 	for _, p := range slices.Concat(t.Payments, t.Inner) {
 		if a, listed := d.chain.asset(p.Token); listed && !slices.Contains(d.terms.Assets, a) {
 			d.terms.Assets = append(d.terms.Assets, a)
 		}
 	}
 	if ceiling := d.chain.Fees.PerTransaction.units(coin.Decimals); d.Size > 0 {
-		if d.fee.Cmp(ceiling) > 0 && (d.op == OpSignRescue || d.outbids()) { // it may have to outbid an attacker, and approvers see the fee
+		// A way out may have to outbid an attacker, and approvers see the fee.
+		if d.fee.Cmp(ceiling) > 0 && (d.op == OpSignRescue || d.mayExceedFeeLimit()) {
 			ceiling = d.fee
 		}
 		d.terms.FeeCeiling = UnitsOf(ceiling)
@@ -176,20 +178,20 @@ func (d *decision) takenForCancellation() bool {
 func (d *decision) chainName() string { return d.wallet.Account.Chain.chainName(d.Transfer.ChainID) }
 
 func (d *decision) forbid(format string, args ...any) error {
-	return refuse(CodeDenied, "%s%s", forbiddenBy(d.Name), fmt.Sprintf(format, args...))
+	return refuse(CodeDenied, "%s%s", forbiddenPrefix(d.Name), fmt.Sprintf(format, args...))
 }
 
-// needsApprovers records the first reason for which the wallet's approvers must agree, unless they have already
+// requireApprovers records the first reason for which the wallet's approvers must agree, unless they have already
 // approved this transfer in this spend.
-func (d *decision) needsApprovers(why string) {
+func (d *decision) requireApprovers(why string) {
 	if !d.signing.approved() {
 		d.approval = cmp.Or(d.approval, why)
 	}
 }
 
-// byRescue decides for a wallet that is compromised or deactivated. No limit applies, but the wallet may pay only
+// checkRescue decides for a wallet that is compromised or deactivated. No limit applies, but the wallet may pay only
 // its rescue address and itself.
-func (d *decision) byRescue() error {
+func (d *decision) checkRescue() error {
 	state, to := d.key.PrimaryVersion().State, d.wallet.Rules.Rescue
 	if to == "" {
 		return refuse(CodeState, "wallet %s is %s, and signs only to its rescue address, which its rules lack: "+
@@ -198,21 +200,21 @@ func (d *decision) byRescue() error {
 	elsewhere := func(p Payment) bool { return !p.revokes() && (p.Allowance != NoAllowance || p.To != to && !p.Own) }
 	t, open := &d.Transfer, d.wallet.RescueAt(d.state.now)
 	plain := t.Kind == KindTransfer || t.Kind == KindCancellation || t.Kind.delegates()
-	if !plain && !open.names(t) || slices.ContainsFunc(t.Payments, elsewhere) {
+	if !plain && !open.allowsCall(t) || slices.ContainsFunc(t.Payments, elsewhere) {
 		return refuse(CodeState, "wallet %s is %s, and signs only transfers to its rescue address %s", d.Name, state, to)
 	}
-	d.needsApprovers(fmt.Sprintf("the wallet is %s, and this rescues its funds", state))
+	d.requireApprovers(fmt.Sprintf("the wallet is %s, and this rescues its funds", state))
 	if d.approval != "" && open != nil && d.by == open.Plan.By.Actor(d.state.cluster.ID) {
-		d.approval = d.byOpenRescue()
+		d.approval = d.chargeOpenRescue()
 	}
 	if d.level >= WayOutLevel { // an approval or the open rescue bounds its signings
 		return nil
 	}
-	return d.bySignings()
+	return d.checkSigningCount()
 }
 
-// byKind refuses a chain, message, call or contract that the rules do not list.
-func (d *decision) byKind() error {
+// checkListed refuses a chain, message, call or contract that the rules do not list.
+func (d *decision) checkListed() error {
 	t, where := &d.Transfer, d.chainName()
 	if t.Kind == KindMessage {
 		if !d.wallet.Rules.allowsMessage(string(t.Data)) {
@@ -223,8 +225,8 @@ func (d *decision) byKind() error {
 	if d.wallet.Rules.Chain(t.ChainID) == nil {
 		return d.forbid("they do not list %s", where)
 	}
-	if d.Size > 0 && len(t.Data) > int(d.chain.calldata()) {
-		return d.forbid("the call has %d bytes of data, and max_calldata is %d", len(t.Data), d.chain.calldata())
+	if d.Size > 0 && len(t.Data) > int(d.chain.calldataLimit()) {
+		return d.forbid("the call has %d bytes of data, and max_calldata is %d", len(t.Data), d.chain.calldataLimit())
 	}
 	if t.BySafe && !slices.Contains(d.chain.CountedSafes, t.From) {
 		return d.forbid("counted_safes does not list %s on %s", t.From, where)
@@ -240,7 +242,7 @@ func (d *decision) byKind() error {
 			return d.forbid("%s does not list %s for contract %s on %s", field, cmp.Or(t.Method, "this call"), t.Contract, where)
 		}
 		if rule.Approval {
-			d.needsApprovers("the rule for " + t.Method + " demands approval")
+			d.requireApprovers("the rule for " + t.Method + " demands approval")
 		}
 	case KindBatch:
 		if !slices.Contains(d.chain.Batches, t.Contract) {
@@ -250,40 +252,41 @@ func (d *decision) byKind() error {
 		if !slices.Contains(d.chain.Safes, t.Contract) {
 			return d.forbid("safes does not list %s on %s", t.Contract, where)
 		}
-		d.needsApprovers("it is a Safe transaction")
+		d.requireApprovers("it is a Safe transaction")
 	}
 	return nil
 }
 
-func (d *decision) after() *spend { return d.before.with(d.signing, d.consumes) }
+func (d *decision) spendAfter() *spend { return d.before.withSigning(d.signing, d.consumes) }
 
-// byRoom bounds how many spends, withdrawal ids and allowances the state keeps. It never refuses a fee bump.
-func (d *decision) byRoom() error {
+// checkCapacity bounds how many spends, withdrawal ids and allowances the state keeps. It never refuses a fee bump.
+func (d *decision) checkCapacity() error {
 	own, all := d.state.windows.count(d.Name, spendCount), max(d.state.spends.Len(), d.state.withdrawals.Len())
 	if d.level >= WayOutLevel { // ids can outlast their spends, and one wallet must not fill the table of all
 		own = max(own, d.state.windows.count(d.Name, withdrawalCount))
 	}
-	grows := len(d.before.Signings) == 0 || d.known == nil && len(d.Transfer.withdrawals()) > 0
+	grows := len(d.before.Signings) == 0 || d.known == nil && len(d.Transfer.walletWithdrawalIDs()) > 0
 	if grows && (own >= MaxSpends || all >= MaxAllSpends) {
 		const format = "wallet %s has %d transactions inside its period, and all wallets have %d; the limits are %d and %d"
-		return d.unlessWayOut("the number of transactions in one period", refuse(CodeLimit, format, d.Name, own, all, MaxSpends, MaxAllSpends))
+		return d.refuseUnlessWayOut("the number of transactions in one period",
+			refuse(CodeLimit, format, d.Name, own, all, MaxSpends, MaxAllSpends))
 	}
 	if over := d.allowancesOverLimit(); over > 0 && len(d.state.lapsedAllowances(d.SignTransfer, over)) < over {
 		return refuse(CodeLimit, "wallet %s has %d open allowances, which is the limit: set some to zero", d.Name, MaxAllowances)
 	}
-	return d.bySignings()
+	return d.checkSigningCount()
 }
 
-func (d *decision) bySignings() error {
+func (d *decision) checkSigningCount() error {
 	room := maxSignings
 	if d.Transfer.Kind == KindCancellation || len(d.payments) == 0 && d.chain.family.exclusion == byInputs {
 		room *= 2
 	}
-	if d.known != nil || len(d.before.Signings) < room || d.level >= WayOutLevel && d.Transfer.plainCancellation() {
+	if d.known != nil || len(d.before.Signings) < room || d.level >= WayOutLevel && d.Transfer.isPlainCancellation() {
 		return nil
 	}
-	d.crowded = true
-	return d.unlessWayOut("the number of transfers for one nonce or input",
+	d.spendFull = true
+	return d.refuseUnlessWayOut("the number of transfers for one nonce or input",
 		refuse(CodeLimit, "%d different transfers have been signed for this nonce or input, which is the limit", len(d.before.Signings)))
 }
 
@@ -339,5 +342,5 @@ func (a Assessment) Fee() string {
 // Repeats reports whether the wallet remembers that it has signed these bytes, on a chain without a nonce.
 func (a Assessment) Repeats() bool {
 	d := &a.decision
-	return d.before != nil && d.chain.family.exclusion == byBytes && (d.known != nil || d.revives != "")
+	return d.before != nil && d.chain.family.exclusion == byBytes && (d.known != nil || d.replacedExpiredID != "")
 }

@@ -10,8 +10,8 @@ const (
 // isDestination reports whether s could be the address of a recipient, and cannot be mistaken for a group such as ToAny.
 func isDestination(s string) bool { return len(s) >= minDestination && isWord(s, maxDestination) }
 
-// destinations returns the function that validates a destination at the cluster's feature level.
-func (s *State) destinations() func(string) bool {
+// destinationValidator returns the function that validates a destination at the cluster's feature level.
+func (s *State) destinationValidator() func(string) bool {
 	if s.FeatureLevel() < shortDestinationLevel {
 		return isAddress
 	}
@@ -30,9 +30,9 @@ func needOfDestinations(c Command) need {
 	case SignRescue:
 		short = c.Transfer.paysShortDestination()
 	case SetWalletRules:
-		short = c.Rules.nameShortDestination()
+		short = c.Rules.hasShortDestination()
 	case CreateKey:
-		short = c.Wallet != nil && c.Wallet.Rules.nameShortDestination()
+		short = c.Wallet != nil && c.Wallet.Rules.hasShortDestination()
 	case ImportKey:
 		return needOfDestinations(c.Key)
 	}
@@ -47,7 +47,7 @@ func (t *Transfer) paysShortDestination() bool {
 	return slices.ContainsFunc(t.Payments, short) || slices.ContainsFunc(t.Inner, short)
 }
 
-func (r *WalletRules) nameShortDestination() bool {
+func (r *WalletRules) hasShortDestination() bool {
 	return isShortDestination(r.Rescue) || slices.ContainsFunc(r.Chains, func(c ChainRules) bool {
 		return slices.ContainsFunc(c.Limits, func(l Limit) bool { return slices.ContainsFunc(l.To, isShortDestination) })
 	})

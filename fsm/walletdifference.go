@@ -39,7 +39,7 @@ func (ws Wallets) WhyOutdated(r *ChangeRequest, c Command) string {
 		}
 		return ""
 	case SignTransfer:
-		if k := ws.state.KeyRecord(w.Key); k.SignsBy() != OpSignTransfer {
+		if k := ws.state.KeyRecord(w.Key); k.SigningAction() != OpSignTransfer {
 			return fmt.Sprintf("the wallet is %s, and signs only a rescue", k.PrimaryVersion().State)
 		}
 		t = c.Transfer
@@ -48,13 +48,13 @@ func (ws Wallets) WhyOutdated(r *ChangeRequest, c Command) string {
 	default:
 		return ""
 	}
-	for _, id := range t.withdrawals() { // with a nonce, the request could still replace that transaction
-		if used, has := ws.state.withdrawals.Get(inWallet(w.Key, id)); has && used.Spend > r.Index && !w.Account.Chain.Replaces() {
+	for _, id := range t.walletWithdrawalIDs() { // with a nonce, the request could still replace that transaction
+		if used, has := ws.state.withdrawals.Get(walletRecordID(w.Key, id)); has && used.Spend > r.Index && !w.Account.Chain.Replaces() {
 			return fmt.Sprintf("withdrawal %s was signed in transaction %s since it was opened", id, used.Last)
 		}
 	}
 	ofClass := ws.state.Approvals().For(DeedOf(c), ws.state.Classes().Record(ws.state.KeyRecord(w.Key).Class))
-	if len(ofClass) == 0 && !reflect.DeepEqual(r.Needs, []Approval{ws.approval(w.Rules.Approvers)}) {
+	if len(ofClass) == 0 && !reflect.DeepEqual(r.Needs, []Approval{ws.approvalRule(w.Rules.Approvers)}) {
 		return otherRules
 	}
 	return ""
@@ -93,7 +93,7 @@ func (r *WalletRules) Changes(was *WalletRules, chainName func(id uint64) string
 	d.compare(nil, reflect.ValueOf(*was), reflect.ValueOf(*r))
 	for i := range was.Chains {
 		if c := r.Chain(was.Chains[i].ChainID); c != nil {
-			d.fallbacks(&was.Chains[i], c)
+			d.addFallbacks(&was.Chains[i], c)
 		}
 	}
 	return d.changes
@@ -144,9 +144,9 @@ func (d *difference) compareLists(path RulePath, was, now reflect.Value) {
 	}
 }
 
-// fallbacks reports the destinations that lose their own limit but can still be paid under ToAny. Without this
+// addFallbacks reports the destinations that lose their own limit but can still be paid under ToAny. Without this
 // note, their removal would look like a tightening.
-func (d *difference) fallbacks(was, now *ChainRules) {
+func (d *difference) addFallbacks(was, now *ChainRules) {
 	for _, before := range was.Limits {
 		others := now.limit(before.Asset, ToAny)
 		moved := slices.DeleteFunc(slices.Clone(before.To), func(to string) bool { return to == ToAny || now.limit(before.Asset, to) != others })

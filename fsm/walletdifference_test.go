@@ -67,8 +67,8 @@ func TestNoFieldOfTheRulesChangesUnnoticed(t *testing.T) {
 		if slices.Equal(fsm.Words(setRules(next)), fsm.Words(setRules(was))) {
 			t.Errorf("the words for approvers leave out %s", path)
 		}
-		if next.Loosens(&was, fsm.Ethereum)+was.Loosens(&next, fsm.Ethereum) == "" {
-			t.Errorf("Loosens ignores %s, so it can be changed in both directions without the approvers", path)
+		if next.WhyLooser(&was, fsm.Ethereum)+was.WhyLooser(&next, fsm.Ethereum) == "" {
+			t.Errorf("WhyLooser ignores %s, so it can be changed in both directions without the approvers", path)
 		}
 	}
 }
@@ -158,6 +158,6 @@ func TestShortDestinationsNeedLevel3(t *testing.T) {
 	x.must(setRules(listed))
 	x.signs(pay)
 	x.reload()
-	x.hasSpent("1 0 0.001")
+	x.wantSpent("1 0 0.001")
 	x.expect(ether(1, "1", anchor[1:]), fsm.CodeInvalid, "malformed")
 }

@@ -107,8 +107,8 @@ func (f Family) row() *family {
 	return &family{name: f}
 }
 
-// on returns the row that applies to a chain id in a wallet of the family.
-func (f Family) on(id uint64) *family {
+// rowForChain returns the row that applies to a chain id in a wallet of the family.
+func (f Family) rowForChain(id uint64) *family {
 	if row := f.row(); row.level > walletLevel {
 		return row
 	}
@@ -120,8 +120,8 @@ func (f Family) on(id uint64) *family {
 	return Ethereum.row()
 }
 
-// inTerms returns the family as Terms record it. That is empty for the families of feature level 2: see Family.on.
-func (f *family) inTerms() Family {
+// nameInTerms returns the family as Terms record it. That is empty for the families of feature level 2: see Family.rowForChain.
+func (f *family) nameInTerms() Family {
 	if f.level > walletLevel {
 		return f.name
 	}
@@ -131,7 +131,7 @@ func (f *family) inTerms() Family {
 // chainName names a chain of the family in a sentence.
 func (f Family) chainName(id uint64) string {
 	if id == 0 {
-		return string(f.on(id).name)
+		return string(f.rowForChain(id).name)
 	}
 	return fmt.Sprintf("chain %d", id)
 }
@@ -206,7 +206,7 @@ func (f Family) view(c *ChainRules) chainView {
 	if c == nil {
 		return chainView{}
 	}
-	return chainView{c, f.on(c.ChainID)}
+	return chainView{c, f.rowForChain(c.ChainID)}
 }
 
 // coin is the chain's own asset.

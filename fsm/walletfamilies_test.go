@@ -75,7 +75,7 @@ func TestAFamilyHasItsOwnKeysAndRules(t *testing.T) {
 func TestWithoutANonceAnApprovalIsSpentByOneSignature(t *testing.T) {
 	x := onTron(t, tronRules())
 	x.signs(tronPayment("a", shop), tronPayment("a", shop))
-	x.hasSpent("2 1")
+	x.wantSpent("2 1")
 	for _, bytes := range []string{"b", "c"} {
 		want := "name: hot\nkind: transfer\nchain: tron\nsender: " + hot + "\npays: 2 TRX to " + shop + "\nfee at most: 2 TRX"
 		if seen := x.approves(tronPayment("expired", shop)); seen != want {
@@ -85,7 +85,7 @@ func TestWithoutANonceAnApprovalIsSpentByOneSignature(t *testing.T) {
 		x.signs(tronPayment("a", shop), tronPayment(bytes, shop), tronPayment(bytes, shop)) // a repeat leaves the approval alone
 		x.reload()
 	}
-	x.hasSpent("6 3")
+	x.wantSpent("6 3")
 	x.expect(tronPayment("d", shop), fsm.CodeBudget, "it has spent 6 of its limit of 6")
 	x.expect(changed(tronPayment("a", shop), func(c *fsm.SignTransfer) { c.Transfer = fsm.Transfer{Kind: fsm.KindCancellation} }),
 		fsm.CodeInvalid, "a Tron wallet has no transactions of the kind cancellation")
@@ -110,7 +110,7 @@ func TestWithoutANonceAConfirmationIsForOneTransaction(t *testing.T) {
 	x.expect(withMemo(second, "for mallory"), fsm.CodeDenied, "not a signature")
 	lost := x.loses(func(signs func(fsm.SignTransfer)) { signs(second) })
 	x.countAgain(lost)
-	x.hasSpent("2 1")
+	x.wantSpent("2 1")
 	x.expect(confirmed(tronPayment("c", shop), "w1.2", x.clock), fsm.CodeDenied, "the chain could execute both")
 	x.wait(2 * aDay)
 	x.expect(rebuilt, fsm.CodeDenied, "has expired")
@@ -138,7 +138,7 @@ func TestADelegationCountsOnlyItsFee(t *testing.T) {
 		t.Errorf("the history has %+v", got)
 	}
 	x.countAgain(x.loses(func(signs func(fsm.SignTransfer)) { signs(delegating("b", fsm.KindUndelegation)) }))
-	x.hasSpent("0 2")
+	x.wantSpent("0 2")
 	words := x.m.State().Wallets().Assess(&c, fsm.OpSignTransfer, "").Words()
 	if !slices.Contains(words, "energy of: 9000.5 TRX staked, for "+cold+", an address of the wallet") {
 		t.Errorf("approvers would see %q", words)
@@ -163,7 +163,7 @@ func TestWithoutANonceARescuePaysForEachAttempt(t *testing.T) {
 	x.approved(plan, x.olga, x.omar)
 	x.expect(withMemo(tronPayment("m", haven), "for mallory"), fsm.CodeNeedsApproval, "covers no memo")
 	x.signs(tronPayment("b", haven), tronPayment("b", haven), tronPayment("c", haven), delegating("d", fsm.KindDelegation))
-	x.rescueSpent("3")
+	x.wantRescueSpent("3")
 	x.expect(tronPayment("e", haven), fsm.CodeNeedsApproval, "has spent 3 of its budget")
 }
 
@@ -175,7 +175,7 @@ func TestWithoutANonceTheSameBytesOpenNoSecondRequest(t *testing.T) {
 	first := withID(tronPayment("a", shop), "w1")
 	x.approves(first)
 	x.signs(first, tronPayment("a", shop), first)
-	x.hasSpent("4 2")
+	x.wantSpent("4 2")
 	x.expect(withID(tronPayment("b", shop), "w1"), fsm.CodeDenied, "the chain could execute both")
 	x.expect(tronPayment("b", shop), fsm.CodeNeedsApproval, "")
 }

@@ -39,8 +39,8 @@ func (c Coins) malformed() bool {
 	return max(len(c.Inputs), len(c.Change)) > maxInputs || slices.ContainsFunc(c.Inputs, bad) || slices.ContainsFunc(c.Change, bad)
 }
 
-// byChange refuses change to an address beyond ChangeAddresses, because the wallet's own software would not find it there.
-func (d *decision) byChange() error {
+// checkChange refuses change to an address beyond ChangeAddresses, because the wallet's own software would not find it there.
+func (d *decision) checkChange() error {
 	for _, c := range d.Coins.Change {
 		if n := d.wallet.Rules.ChangeAddresses; n > 0 && len(c.Path) > 0 && c.Path[1] >= n {
 			return d.forbid("its change goes to the address at %s, and change_addresses allows only the first %d", c.path(), n)
@@ -123,7 +123,7 @@ func (d *decision) detail() string {
 	add("contract", t.Contract)
 	add("method", t.Method)
 	add("withdrawal", t.Withdrawal)
-	replaces, level3 := d.revives, d.state.FeatureLevel() >= WayOutLevel
+	replaces, level3 := d.replacedExpiredID, d.state.FeatureLevel() >= WayOutLevel
 	if n := len(d.before.Signings); n > 0 {
 		replaces = d.before.Signings[n-1].ID
 	}

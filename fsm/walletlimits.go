@@ -45,12 +45,12 @@ func (g *signing) approved() bool { return g.Approval != nil && g.Approval.Walle
 // tally compares a transaction with the limits that it touches.
 type tally struct {
 	*decision
-	own, was, next                  map[string]*big.Int // charges of the transaction, and of its spend before and after it
-	forbidden, exhausted, routinely error
+	own, was, next                       map[string]*big.Int // charges of the transaction, and of its spend before and after it
+	forbidden, exhausted, routineRefusal error
 }
 
-// byLimits checks the payments and the fee. It reports what the rules never allow in preference to a limit that is only used up for now.
-func (d *decision) byLimits() error {
+// checkLimits checks the payments and the fee. It reports what the rules never allow in preference to a limit that is only used up for now.
+func (d *decision) checkLimits() error {
 	if d.Transfer.Kind == KindMessage {
 		return nil
 	}
@@ -58,20 +58,20 @@ func (d *decision) byLimits() error {
 	if err != nil {
 		return err
 	}
-	t := tally{decision: d, own: d.signing.charges(d.wallet, d.chain), was: d.before.charges(d.wallet), next: d.after().charges(d.wallet)}
+	t := tally{decision: d, own: d.signing.charges(d.wallet, d.chain), was: d.before.charges(d.wallet), next: d.spendAfter().charges(d.wallet)}
 	for _, l := range touched {
-		id := d.wallet.total(d.chain.ChainID, l)
-		t.check(l, id, "to "+l.group())
+		id := d.wallet.totalID(d.chain.ChainID, l)
+		t.check(l, id, "to "+l.describeDestinations())
 		t.checkParts(l, id)
-		d.limits = append(d.limits, d.chain.use(l, id, t.total))
-		t.forbidden = cmp.Or(t.forbidden, d.confirmed(l))
+		d.limits = append(d.limits, d.chain.limitUse(l, id, t.total))
+		t.forbidden = cmp.Or(t.forbidden, d.checkConfirmations(l))
 	}
-	if fees, id := d.chain.Fees, d.wallet.total(d.chain.ChainID, nil); d.Size > 0 {
+	if fees, id := d.chain.Fees, d.wallet.totalID(d.chain.ChainID, nil); d.Size > 0 {
 		t.check(&Limit{Asset: d.chain.coin().Symbol, PerTransaction: fees.PerTransaction, PerPeriod: fees.PerPeriod}, id, "in fees")
-		d.limits = append(d.limits, d.chain.use(nil, id, t.total))
+		d.limits = append(d.limits, d.chain.limitUse(nil, id, t.total))
 	}
-	d.routine = t.routinely != nil && cmp.Or(t.forbidden, t.exhausted) == nil
-	return cmp.Or(t.forbidden, t.exhausted, t.routinely)
+	d.routine = t.routineRefusal != nil && cmp.Or(t.forbidden, t.exhausted) == nil
+	return cmp.Or(t.forbidden, t.exhausted, t.routineRefusal)
 }
 
 // total is a running total as it would be after the transaction.
@@ -83,21 +83,21 @@ func (t *tally) total(id string) *big.Int {
 func (t *tally) check(l *Limit, id, what string) {
 	a, _ := t.chain.assetNamed(l.Asset)
 	own, total, period := t.own[id], t.total(id), t.wallet.Rules.Period
-	if above := l.PerTransaction.exceededBy(own, a.Decimals); above && t.outbids() {
-		t.needsApprovers("this outbids what the wallet has signed, and exceeds the limit on one transaction's fee")
+	if above := l.PerTransaction.exceededBy(own, a.Decimals); above && t.mayExceedFeeLimit() {
+		t.requireApprovers("this outbids what the wallet has signed, and exceeds the limit on one transaction's fee")
 	} else if above {
 		t.forbidden = cmp.Or(t.forbidden, t.forbid("%s %s is more than the limit of %s per transaction", a.format(own), what, l.PerTransaction))
 	}
 	if l.PerPeriod.exceededBy(total, a.Decimals) {
 		refusal := t.overBudget(id, a, l.PerPeriod, what)
-		t.exhausted = cmp.Or(t.exhausted, t.unlessWayOut("the period's limit on fees", refusal)) // a way out touches no other limit
+		t.exhausted = cmp.Or(t.exhausted, t.refuseUnlessWayOut("the period's limit on fees", refusal)) // a way out touches no other limit
 	}
 	switch {
-	case t.bumpsUnapproved():
+	case t.alreadyAllowedUnapproved():
 	case l.ApprovalAbove.exceededBy(own, a.Decimals):
-		t.needsApprovers(fmt.Sprintf(causeAmount, l.ApprovalAbove, l.Asset))
+		t.requireApprovers(fmt.Sprintf(causeAmount, l.ApprovalAbove, l.Asset))
 	case l.ApprovalAfter.exceededBy(total, a.Decimals):
-		t.needsApprovers(fmt.Sprintf(causeTotal, what, l.ApprovalAfter, l.Asset, period))
+		t.requireApprovers(fmt.Sprintf(causeTotal, what, l.ApprovalAfter, l.Asset, period))
 	}
 }
 
@@ -111,11 +111,11 @@ func (t *tally) checkParts(l *Limit, id string) {
 			switch id := id + part.suffix; {
 			case !part.cap.exceededBy(t.total(id), a.Decimals):
 			case part.routine:
-				t.routinely = cmp.Or(t.routinely, t.overBudget(id, a, part.cap, part.words))
+				t.routineRefusal = cmp.Or(t.routineRefusal, t.overBudget(id, a, part.cap, part.words))
 			case !part.soft:
 				t.exhausted = cmp.Or(t.exhausted, t.overBudget(id, a, part.cap, part.words))
-			case !t.bumpsUnapproved():
-				t.needsApprovers(fmt.Sprintf(causeTotal, part.words, part.cap, l.Asset, t.wallet.Rules.Period))
+			case !t.alreadyAllowedUnapproved():
+				t.requireApprovers(fmt.Sprintf(causeTotal, part.words, part.cap, l.Asset, t.wallet.Rules.Period))
 			}
 		}
 	}
@@ -124,15 +124,15 @@ func (t *tally) checkParts(l *Limit, id string) {
 func (t *tally) overBudget(id string, a Asset, limit Decimal, what string) error {
 	err := refuse(CodeBudget, "wallet %s cannot spend %s %s now: it has spent %s of its limit of %s in the last %s",
 		t.Name, a.format(t.own[id]), what, decimalOf(t.state.windows.total(id), a.Decimals), limit, t.wallet.Rules.Period)
-	if t.oversized == nil && limit.exceededBy(t.own[id], a.Decimals) && !t.wayOut() {
+	if t.oversized == nil && limit.exceededBy(t.own[id], a.Decimals) && !t.isWayOut() {
 		t.oversized = fmt.Errorf("%w; this amount alone is above the limit, so waiting does not help", err)
 	}
 	return err
 }
 
-// bumpsUnapproved reports whether these rules have already allowed the transfer without the wallet's approvers. A
+// alreadyAllowedUnapproved reports whether these rules have already allowed the transfer without the wallet's approvers. A
 // fee bump then needs no approval either, whatever was spent since.
-func (d *decision) bumpsUnapproved() bool {
+func (d *decision) alreadyAllowedUnapproved() bool {
 	counted := d.known != nil && len(d.known.Payments) == len(d.payments) // not if it was taken for a cancellation
 	return counted && d.known.Rules == d.wallet.Revision && !d.known.approved()
 }
@@ -142,7 +142,7 @@ func (d *decision) touchedLimits() (all []*Limit, _ error) {
 	for _, p := range d.payments {
 		a, listed := d.chain.asset(p.Token)
 		l := d.chain.limitOf(p)
-		_, open := d.allowance(d.state, p)
+		_, open := d.findAllowance(d.state, p)
 		switch {
 		case p.revokes() && (listed || open): // on any other contract, the same bytes may approve NFT number 0
 		case !listed:
@@ -154,7 +154,7 @@ func (d *decision) touchedLimits() (all []*Limit, _ error) {
 				"(to_path in the API)", a.Symbol, p.To)
 		case l == nil:
 			return nil, d.forbid("no limit allows %s to %s", a.Symbol, p.To)
-		case len(l.AllowLists) > 0 && d.state.AddressLists().firstWith(l.AllowLists, p.To) == "":
+		case len(l.AllowLists) > 0 && d.state.AddressLists().firstContaining(l.AllowLists, p.To) == "":
 			return nil, d.forbid("%s goes only to addresses in %s, and %s is not among them", a.Symbol, enumerate(l.AllowLists, "or"), p.To)
 		case !slices.Contains(all, l):
 			all = append(all, l)
@@ -168,9 +168,9 @@ func (d *decision) mayBeOwn(a Asset) bool {
 	return d.level >= WayOutLevel && d.wallet.Account.HD() && d.chain.family.exclusion != byInputs && d.chain.limit(a.Symbol, ToOwn) != nil
 }
 
-// counted returns the payments that count against limits. It leaves out allowances for the chain's batch
+// countedPayments returns the payments that count against limits. It leaves out allowances for the chain's batch
 // contracts, because such a contract uses an allowance only in a batch, and the batch's payments count.
-func (c chainView) counted(t *Transfer) []Payment {
+func (c chainView) countedPayments(t *Transfer) []Payment {
 	if len(c.Batches) == 0 || t.Kind != KindTransfer || t.BySafe {
 		return t.Payments
 	}
@@ -180,8 +180,8 @@ func (c chainView) counted(t *Transfer) []Payment {
 	})
 }
 
-// group names a limit's destinations in a sentence.
-func (l *Limit) group() string {
+// describeDestinations names a limit's destinations in a sentence.
+func (l *Limit) describeDestinations() string {
 	switch {
 	case l.To[0] == ToAny:
 		return "any address"
@@ -203,22 +203,22 @@ type LimitUse struct {
 	PerPeriod, Remaining, WithoutApproval Decimal
 }
 
-// use describes the limit l, whose running total has the given id. If l is nil, it describes the limit on fees.
-func (c chainView) use(l *Limit, id string, total func(id string) *big.Int) LimitUse {
+// limitUse describes the limit l, whose running total has the given id. If l is nil, it describes the limit on fees.
+func (c chainView) limitUse(l *Limit, id string, total func(id string) *big.Int) LimitUse {
 	if l == nil {
 		l = &Limit{Asset: c.coin().Symbol, PerPeriod: c.Fees.PerPeriod}
 	}
 	a, _ := c.assetNamed(l.Asset)
 	spent := total(id)
-	free := l.ApprovalAfter.left(spent, a.Decimals)
+	free := l.ApprovalAfter.remainingAfter(spent, a.Decimals)
 	for _, part := range l.parts(&signing{}, Payment{}) {
-		if left := part.cap.left(total(id+part.suffix), a.Decimals); part.soft && left.within(free, a.Decimals) {
+		if left := part.cap.remainingAfter(total(id+part.suffix), a.Decimals); part.soft && left.atLeastAsStrictAs(free, a.Decimals) {
 			free = left
 		}
 	}
 	return LimitUse{
 		ChainID: c.ChainID, Asset: l.Asset, To: l.To, Spent: decimalOf(spent, a.Decimals), PerPeriod: l.PerPeriod,
-		Remaining: l.PerPeriod.left(spent, a.Decimals), WithoutApproval: free,
+		Remaining: l.PerPeriod.remainingAfter(spent, a.Decimals), WithoutApproval: free,
 	}
 }
 
@@ -227,9 +227,9 @@ func (ws Wallets) Uses(w *Wallet) (all []LimitUse) {
 	for i := range w.Rules.Chains {
 		c := w.Account.Chain.view(&w.Rules.Chains[i])
 		for j := range c.Limits {
-			all = append(all, c.use(&c.Limits[j], w.total(c.ChainID, &c.Limits[j]), ws.state.windows.total))
+			all = append(all, c.limitUse(&c.Limits[j], w.totalID(c.ChainID, &c.Limits[j]), ws.state.windows.total))
 		}
-		all = append(all, c.use(nil, w.total(c.ChainID, nil), ws.state.windows.total))
+		all = append(all, c.limitUse(nil, w.totalID(c.ChainID, nil), ws.state.windows.total))
 	}
 	return all
 }

@@ -20,7 +20,7 @@ func atLevel3(t *testing.T, rules fsm.WalletRules) *exchange {
 	return x
 }
 
-func (x *exchange) freeOfApprovers(want fsm.Decimal) {
+func (x *exchange) wantFreeOfApprovers(want fsm.Decimal) {
 	x.t.Helper()
 	s := x.m.State().At(x.clock)
 	if got := s.Wallets().Uses(s.Wallets().Of("hot"))[0].WithoutApproval; got != want {
@@ -34,14 +34,14 @@ func TestSmallWithdrawalsFlowWhileLargeOnesWait(t *testing.T) {
 	x.approves(ether(0, "5", shop))
 	x.signs(ether(0, "5", shop), withFee(ether(0, "5", shop), "0.002"), ether(1, "2", shop))
 	x.reload()
-	x.freeOfApprovers("1")
+	x.wantFreeOfApprovers("1")
 	x.signs(ether(2, "1", cold), withFee(ether(2, "1", cold), "0.002"))
 	x.expect(ether(3, "0.01", cold), fsm.CodeNeedsApproval, "without approvers would be above 3 ETH")
-	x.hasSpent("8 0 0.005")
+	x.wantSpent("8 0 0.005")
 
 	x.expect(ether(0, "1", mallory), fsm.CodeNeedsApproval, "") // the approved spend is no room for another transfer
 	x.wait(aDay)
-	x.freeOfApprovers("3")
+	x.wantFreeOfApprovers("3")
 }
 
 func TestLimitsForEachClientAndDestination(t *testing.T) {
@@ -164,7 +164,7 @@ func TestABatchCountsEachRecipient(t *testing.T) {
 		return fsm.Payment{Token: usdc, To: to, Amount: inUnits(amount, 6)}
 	}
 	x.signs(dollars(0, "1000000", disperse, fsm.SetsAllowance), batchOf(1, disperse, usd(shop, "600"), usd(cold, "300")))
-	x.hasSpent("0 900 0.002")
+	x.wantSpent("0 900 0.002")
 	x.expect(batchOf(2, disperse, usd(shop, "1"), usd(mallory, "1")), fsm.CodeDenied, "no limit allows USDC to "+mallory)
 	x.expect(batchOf(2, disperse, usd(shop, "60"), usd(cold, "60")), fsm.CodeBudget, "")
 	x.expect(batchOf(2, mallory, usd(shop, "1")), fsm.CodeDenied, "batches does not list")

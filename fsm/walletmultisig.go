@@ -12,8 +12,8 @@ func (w *Wallet) WhyIncomplete() string {
 		"print its own key with conclave wallet address --xpub, and add the descriptor with conclave wallet set-rules"
 }
 
-// addressed reports whether a new wallet has a valid first address, or has no address if it still awaits its descriptor.
-func (n *NewWallet) addressed() bool {
+// hasExpectedAddress reports whether a new wallet has a valid first address, or has no address if it still awaits its descriptor.
+func (n *NewWallet) hasExpectedAddress() bool {
 	if n.Account.Multisig && n.Rules.Descriptor == "" {
 		return n.Account.Address == ""
 	}

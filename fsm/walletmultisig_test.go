@@ -42,7 +42,9 @@ func TestAMultisigWalletGetsItsDescriptorOnce(t *testing.T) {
 		t.Errorf("no increment would save the descriptor: %v", events)
 	}
 	x.reload()
-	inBackup := func(index uint64) bool { return slices.Contains(x.m.State().Wallets().FirstIn(index), shared()) }
+	inBackup := func(index uint64) bool {
+		return slices.Contains(x.m.State().Wallets().FirstBackedUpBy(index), shared())
+	}
 	if shared().Account.Address != cold || inBackup(before) || !inBackup(x.m.State().Applied()) {
 		t.Errorf("only a backup with the descriptor counts: %+v", shared())
 	}
@@ -70,9 +72,9 @@ func TestACountedSafePaysWithinTheLimits(t *testing.T) {
 	safe, disperse := address("safe"), address("disperse")
 	x := atLevel3(t, withChain(func(c *fsm.ChainRules) { c.CountedSafes, c.Batches = []string{safe}, []string{disperse} }))
 	x.signs(bySafe(safe, ether(0, "4", shop)), bySafe(safe, ether(0, "5", mallory)), bySafe(safe, transaction(0)))
-	x.hasSpent("5 0 0") // the Safe executes one of them
+	x.wantSpent("5 0 0") // the Safe executes one of them
 	x.signs(ether(0, "1", shop), bySafe(safe, ether(1, "4", shop)))
-	x.hasSpent("10 0 0.001")
+	x.wantSpent("10 0 0.001")
 	x.expect(bySafe(safe, ether(2, "6", shop)), fsm.CodeDenied, "per transaction")
 	x.expect(bySafe(cold, ether(2, "1", shop)), fsm.CodeDenied, "counted_safes does not list")
 	x.expect(bySafe(safe, dollars(2, "1", disperse, fsm.SetsAllowance)), fsm.CodeDenied, "no limit allows")
@@ -105,7 +107,7 @@ func TestMovingASafeBetweenTheListsNeedsApprovers(t *testing.T) {
 		{lists(one, one), lists(nil, one), false},
 		{lists(one, one), lists(nil, nil), false},
 	} {
-		if why := c.now.Loosens(c.was, fsm.Ethereum); (why != "") != c.loosens {
+		if why := c.now.WhyLooser(c.was, fsm.Ethereum); (why != "") != c.loosens {
 			t.Errorf("case %d: %q", i, why)
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// Loosens returns why the rules r are not provably at least as tight as was, or "" if they are. They are at least as tight if was allows
+// WhyLooser returns why the rules r are not provably at least as tight as was, or "" if they are. They are at least as tight if was allows
 // every sequence of transactions that r allows, and asks no more of approvers or of a second service for that sequence.
-func (r *WalletRules) Loosens(was *WalletRules, f Family) string {
+func (r *WalletRules) WhyLooser(was *WalletRules, f Family) string {
 	moreApprovers := was.Approvers.Count != 0 && r.Approvers.group() == was.Approvers.group() && r.Approvers.Count >= was.Approvers.Count
 	switch {
 	case r.Descriptor != was.Descriptor:
@@ -42,21 +42,21 @@ func (r *WalletRules) Loosens(was *WalletRules, f Family) string {
 		if before == nil {
 			return f.chainName(c.ChainID) + " is new"
 		}
-		if why := f.view(c).loosens(f.view(before)); why != "" {
+		if why := f.view(c).whyLooser(f.view(before)); why != "" {
 			return why + " on " + f.chainName(c.ChainID)
 		}
 	}
 	return ""
 }
 
-// countWithin is Decimal.within for counts, where zero means no limit.
+// countWithin is Decimal.atLeastAsStrictAs for counts, where zero means no limit.
 func countWithin(n, other uint32) bool { return other == 0 || n != 0 && n <= other }
 
 func (r *WalletRules) allowsMessage(text string) bool {
 	return slices.ContainsFunc(r.Messages, func(beginning string) bool { return strings.HasPrefix(text, beginning) })
 }
 
-func (c chainView) loosens(was chainView) string {
+func (c chainView) whyLooser(was chainView) string {
 	decimals := c.coin().Decimals
 	uncounted := func(safe string) bool {
 		return slices.Contains(was.CountedSafes, safe) && !slices.Contains(c.CountedSafes, safe)
@@ -64,11 +64,12 @@ func (c chainView) loosens(was chainView) string {
 	switch {
 	case !subset(c.assets(), was.assets()): // also a symbol or decimals that change: approvers would misread amounts
 		return "an asset is new or changed"
-	case !c.Fees.PerTransaction.within(was.Fees.PerTransaction, decimals), !c.Fees.PerPeriod.within(was.Fees.PerPeriod, decimals):
+	case !c.Fees.PerTransaction.atLeastAsStrictAs(was.Fees.PerTransaction, decimals),
+		!c.Fees.PerPeriod.atLeastAsStrictAs(was.Fees.PerPeriod, decimals):
 		return "a limit on fees is higher"
 	case c.Fees.DataPerByte.units(decimals).Cmp(was.Fees.DataPerByte.units(decimals)) < 0:
 		return "the estimate of data fees is lower"
-	case c.calldata() > was.calldata():
+	case c.calldataLimit() > was.calldataLimit():
 		return "more calldata is allowed"
 	case !subset(c.Safes, was.Safes):
 		return "a Safe is new"
@@ -81,7 +82,7 @@ func (c chainView) loosens(was chainView) string {
 	case !callsWithin(c.Calls, was.Calls) || !callsWithin(c.TypedData, was.TypedData):
 		return "a call or a type of message is new, or needs no approval any more"
 	}
-	return c.loosensLimits(was)
+	return c.whyLimitsLooser(was)
 }
 
 func subset[T comparable](some, all []T) bool {
@@ -95,8 +96,8 @@ func callsWithin(rules, was []CallRule) bool {
 	})
 }
 
-// loosensLimits compares the limits for each destination that either set names. ToAny stands for all the others.
-func (c chainView) loosensLimits(was chainView) string {
+// whyLimitsLooser compares the limits for each destination that either set names. ToAny stands for all the others.
+func (c chainView) whyLimitsLooser(was chainView) string {
 	heirs := map[*Limit]*Limit{}
 	for _, named := range slices.Concat(c.Limits, was.Limits) {
 		a, _ := c.assetNamed(named.Asset)
@@ -122,13 +123,13 @@ func (l *Limit) within(was *Limit, decimals uint32) bool {
 	amounts := func(l *Limit) []Decimal {
 		return []Decimal{l.PerTransaction, l.PerPeriod, l.ApprovalAfter, l.ApprovalAbove, l.WithoutApproval, l.PerClient, l.PerDestination}
 	}
-	return slices.EqualFunc(amounts(l), amounts(was), func(now, before Decimal) bool { return now.within(before, decimals) }) &&
+	return slices.EqualFunc(amounts(l), amounts(was), func(now, before Decimal) bool { return now.atLeastAsStrictAs(before, decimals) }) &&
 		(len(was.ConfirmedBy) == 0 || bytes.Equal(l.ConfirmedBy, was.ConfirmedBy)) &&
 		(len(was.AllowLists) == 0 || len(l.AllowLists) > 0 && subset(l.AllowLists, was.AllowLists))
 }
 
-// heir returns a destination of the earlier limit before that these rules still allow, or "" if there is none.
-func (c *ChainRules) heir(before *Limit, was *ChainRules) string {
+// remainingDestination returns a destination of the earlier limit before that these rules still allow, or "" if there is none.
+func (c *ChainRules) remainingDestination(before *Limit, was *ChainRules) string {
 	for _, l := range slices.Concat(c.Limits, []Limit{*before}) {
 		for _, to := range l.To {
 			if was.limit(before.Asset, to) == before && c.limit(before.Asset, to) != nil {

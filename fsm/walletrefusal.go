@@ -25,12 +25,12 @@ func (a *Assessment) classify() {
 	}
 	d := a.decision
 	d.prepare() // undoes what the first pass has narrowed
-	final, reused := d.finalRefusal(), d.byWithdrawal()
+	final, reused := d.finalRefusal(), d.checkWalletWithdrawalReuse()
 	if d.duplicate != nil {
 		a.Duplicate = d.duplicate.ID
 	}
 	switch {
-	case d.duplicate != nil && d.redelivers(d.duplicate):
+	case d.duplicate != nil && d.repeatsPayments(d.duplicate):
 		a.Result, a.Refusal, a.Routine = refused(reused, 0), RefusedSignedAlready, true
 	case d.duplicate != nil && final == nil:
 		other := d.forbid("withdrawal %s was signed already, with other payments: each withdrawal needs its own id", a.Duplicate)
@@ -39,7 +39,7 @@ func (a *Assessment) classify() {
 		a.Refusal = RefusedLater
 	default: // the code stays, because programs recognise a stopped or suspended wallet by it
 		a.Result.Message, a.Refusal = final.Error(), RefusedNever
-		if paused := cmp.Or(d.byState(), d.byStop()); paused != nil {
+		if paused := cmp.Or(d.checkState(), d.checkNotStopped()); paused != nil {
 			a.Result.Message += "; also, " + paused.Error()
 		}
 	}
@@ -47,11 +47,11 @@ func (a *Assessment) classify() {
 
 // finalRefusal is the refusal that would remain if the wallet were not paused and its window were empty; nil if there is none.
 func (d *decision) finalRefusal() error {
-	rules := d.byRules
+	rules := d.checkRules
 	if d.op == OpSignRescue {
-		rules = d.byRescue
+		rules = d.checkRescue
 	}
-	err := firstRefusal(d.byRange, rules)
+	err := firstRefusal(d.checkAddressRange, rules)
 	if err == nil || slices.Contains([]Code{CodeBudget, CodeLimit}, refused(err, 0).Code) {
 		return d.oversized
 	}
@@ -67,10 +67,10 @@ func (s *State) signingsOf(u *withdrawal) []signing {
 	return p.Signings
 }
 
-// redelivers reports whether the transfer has the same payments that the withdrawal id was signed for, alone or in
+// repeatsPayments reports whether the transfer has the same payments that the withdrawal id was signed for, alone or in
 // any batch. An id can outlast the record of its payments, and the payments are then presumed to be the same.
-func (d *decision) redelivers(u *withdrawal) bool {
-	asked, recorded := paymentsFor(u.ID, d.chain.counted(&d.Transfer)), false
+func (d *decision) repeatsPayments(u *withdrawal) bool {
+	asked, recorded := paymentsFor(u.ID, d.chain.countedPayments(&d.Transfer)), false
 	for _, g := range d.state.signingsOf(u) {
 		if g.Transfer == d.Transfer.Hash() || len(asked) > 0 && slices.Equal(asked, paymentsFor(u.ID, g.Payments)) {
 			return true
@@ -93,25 +93,25 @@ func paymentsFor(id string, payments []Payment) (all []Payment) {
 	return all
 }
 
-// SignedAs reports whether a wallet remembers a withdrawal id, and returns the id of its latest transaction. Feature level 2 does not
-// record that id.
-func (ws Wallets) SignedAs(name KeyName, withdrawal string) (transaction string, remembered bool) {
-	u, remembered := ws.state.withdrawals.Get(inWallet(name, withdrawal))
+// LastTransactionOf reports whether a wallet remembers a withdrawal id, and returns the id of its latest transaction. Feature level 2 does
+// not record that id.
+func (ws Wallets) LastTransactionOf(name KeyName, withdrawal string) (transaction string, remembered bool) {
+	u, remembered := ws.state.withdrawals.Get(walletRecordID(name, withdrawal))
 	if !remembered {
 		return "", false
 	}
 	return u.Last, true
 }
 
-// CompetesWith returns the id of a transaction for another transfer that has the same nonce or shares an input, or
+// CompetingTransaction returns the id of a transaction for another transfer that has the same nonce or shares an input, or
 // "" if the window has no such transaction. A cancellation competes on purpose, so it is not reported.
-func (a Assessment) CompetesWith() string {
+func (a Assessment) CompetingTransaction() string {
 	d := &a.decision
 	if d.before == nil || d.Transfer.Kind == KindCancellation || d.Nonce == nil && d.chain.family.exclusion != byInputs {
 		return ""
 	}
 	for _, consumed := range d.Consumes {
-		p, has := d.state.windows.consumed.Get(inWallet(d.Name, consumed))
+		p, has := d.state.windows.consumed.Get(walletRecordID(d.Name, consumed))
 		if !has {
 			continue
 		}

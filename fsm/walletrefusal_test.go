@@ -11,7 +11,7 @@ import (
 
 func (x *exchange) assessment(c fsm.SignTransfer) fsm.Assessment {
 	s := x.m.State().At(x.clock)
-	return s.Wallets().Vet(&c, s.KeyRecord(c.Name).SignsBy(), x.app.id)
+	return s.Wallets().Vet(&c, s.KeyRecord(c.Name).SigningAction(), x.app.id)
 }
 
 func TestFinalRefusalsComeBeforeTemporaryOnes(t *testing.T) {
@@ -78,11 +78,11 @@ func TestOnlyAnotherTransferCompetesForANonce(t *testing.T) {
 	for name, c := range map[string]fsm.SignTransfer{
 		"a fee bump": withFee(ether(0, "1", shop), "0.002"), "a cancellation": transaction(0), "the next nonce": ether(1, "2", shop),
 	} {
-		if other := x.assessment(c).CompetesWith(); other != "" {
+		if other := x.assessment(c).CompetingTransaction(); other != "" {
 			t.Errorf("%s competes with %s", name, other)
 		}
 	}
-	if other := x.assessment(withID(ether(0, "1", shop), "w2")).CompetesWith(); other != "tx1" {
+	if other := x.assessment(withID(ether(0, "1", shop), "w2")).CompetingTransaction(); other != "tx1" {
 		t.Errorf("a second withdrawal competes with %q", other)
 	}
 }
@@ -112,7 +112,7 @@ func TestAnIDIsRememberedUntilItsTransactionExpires(t *testing.T) {
 				t.Errorf("the id was promised until %s, and a duplicate is told %q", promised, a.Refusal)
 			}
 			for _, want := range []string{"a", ""} {
-				if got, _ := x.m.State().At(x.clock).Wallets().SignedAs("hot", "w1"); got != want {
+				if got, _ := x.m.State().At(x.clock).Wallets().LastTransactionOf("hot", "w1"); got != want {
 					t.Errorf("at %s the id belongs to %q, want %q", x.clock, got, want)
 				}
 				x.wait(time.Hour)

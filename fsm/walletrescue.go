@@ -95,7 +95,7 @@ func (c SetRescue) apply(x *execution) error {
 	if err = cmp.Or(err, ValidReason(c.Reason)); err != nil {
 		return err
 	}
-	next, told := *was, Event{Subject: keySubject(key.Name), SubjectID: string(key.ID), To: "closed", Reason: c.Reason}
+	next, event := *was, Event{Subject: keySubject(key.Name), SubjectID: string(key.ID), To: "closed", Reason: c.Reason}
 	next.Rescue, next.Revision = nil, x.index // so that no signature is returned under the earlier rescue
 	if x.asked = true; c.Plan == nil && was.RescueAt(s.now) == nil {
 		return refuse(CodeConflict, "wallet %s has no open rescue", c.Name)
@@ -106,11 +106,11 @@ func (c SetRescue) apply(x *execution) error {
 		}
 		const why = "this opens every transfer to the wallet's rescue address"
 		ofClass := s.Approvals().For(OpSignRescue.Deed(), s.Classes().Record(key.Class))
-		if err := x.need(why, append(ofClass, s.Wallets().approval(was.Rules.Approvers))...); err != nil {
+		if err := x.need(why, append(ofClass, s.Wallets().approvalRule(was.Rules.Approvers))...); err != nil {
 			return err
 		}
 		next.Rescue = &OpenRescue{Plan: *p, Opened: x.index, Until: s.now.Add(p.For), Spent: make([]Units, len(p.Budgets))}
-		told.To, told.Detail = "open", fmt.Sprintf("by=%s to=%s until=%s", p.By, p.To, stamp(next.Rescue.Until))
+		event.To, event.Detail = "open", fmt.Sprintf("by=%s to=%s until=%s", p.By, p.To, stamp(next.Rescue.Until))
 	}
 	k := *key
 	if err := k.openBarrier(x); err != nil {
@@ -119,14 +119,14 @@ func (c SetRescue) apply(x *execution) error {
 	s.setKey(k)
 	s.wallets.Set(c.Name, &next)
 	x.result.KeyID = k.ID
-	x.emit(told)
+	x.emit(event)
 	return nil
 }
 
 func (p *RescuePlan) check(s *State, k *Key, w *Wallet) error {
 	who, err := ParseWho(string(p.By))
 	switch {
-	case k.SignsBy() != OpSignRescue:
+	case k.SigningAction() != OpSignRescue:
 		return refuse(CodeState, "wallet %s is %s, and only one that is compromised or deactivated is rescued: see conclave key revoke",
 			k.Name, k.PrimaryVersion().State)
 	case s.Wallets().Held(w):
@@ -152,7 +152,7 @@ func (p *RescuePlan) check(s *State, k *Key, w *Wallet) error {
 			return invalid("a budget needs its chain id")
 		case !family.has(fieldChainID) && b.ChainID != 0:
 			return invalid("a %s wallet has no chain ids", family.title)
-		case p.budget(b.ChainID) != i || b.Amount == "":
+		case p.budgetIndex(b.ChainID) != i || b.Amount == "":
 			return invalid("%s needs exactly one budget, with an amount", w.Account.Chain.chainName(b.ChainID))
 		}
 		if err := b.Amount.check("the budget", w.chain(b.ChainID).coin().Decimals); err != nil {
@@ -168,30 +168,30 @@ func (p *RescuePlan) check(s *State, k *Key, w *Wallet) error {
 			return invalid("a call needs a contract, and 1 to %d bytes of data", MaxCalldata)
 		case decoded != "":
 			return invalid("%s cannot be named as a call; a rescue allows transfers of tokens to its address anyway", decoded)
-		case p.budget(c.ChainID) < 0:
+		case p.budgetIndex(c.ChainID) < 0:
 			return invalid("the call of %s is on a chain without a budget", c.Contract)
 		}
 	}
 	return p.By.known(s)
 }
 
-// budget is the position of a chain's budget; -1 if it has none.
-func (p *RescuePlan) budget(chain uint64) int {
+// budgetIndex is the position of a chain's budget; -1 if it has none.
+func (p *RescuePlan) budgetIndex(chain uint64) int {
 	return slices.IndexFunc(p.Budgets, func(b RescueBudget) bool { return b.ChainID == chain })
 }
 
-// names reports whether the transfer is one of the calls in the rescue's plan. r may be nil.
-func (r *OpenRescue) names(t *Transfer) bool {
+// allowsCall reports whether the transfer is one of the calls in the rescue's plan. r may be nil.
+func (r *OpenRescue) allowsCall(t *Transfer) bool {
 	return r != nil && t.Kind == KindCall && len(t.Payments) == 0 && slices.ContainsFunc(r.Plan.Calls, func(c RescueCall) bool {
 		return c.ChainID == t.ChainID && c.Contract == t.Contract && bytes.Equal(c.Data, t.Data)
 	})
 }
 
-// byOpenRescue charges a transaction that byRescue has accepted to the open rescue, and returns "". If the open
+// chargeOpenRescue charges a transaction that checkRescue has accepted to the open rescue, and returns "". If the open
 // rescue does not cover the transaction, it returns why the transaction needs its own approval.
-func (d *decision) byOpenRescue() (why string) {
+func (d *decision) chargeOpenRescue() (why string) {
 	r, t := d.wallet.RescueAt(d.state.now), &d.Transfer
-	i, cost := r.Plan.budget(t.ChainID), new(big.Int).Set(d.fee)
+	i, cost := r.Plan.budgetIndex(t.ChainID), new(big.Int).Set(d.fee)
 	if i < 0 {
 		return "the open rescue has no budget for " + d.chainName()
 	}
@@ -203,7 +203,7 @@ func (d *decision) byOpenRescue() (why string) {
 	}
 	for _, p := range t.Payments {
 		_, listed := d.chain.asset(p.Token)
-		_, open := d.allowance(d.state, p)
+		_, open := d.findAllowance(d.state, p)
 		switch {
 		case p.revokes() && (listed || open), !p.revokes() && p.To == r.Plan.To: // see touchedLimits
 		case p.Own && p.Token == "":

@@ -33,7 +33,7 @@ func rescuing(t *testing.T) *exchange {
 	return x
 }
 
-func (x *exchange) rescueSpent(want fsm.Decimal) {
+func (x *exchange) wantRescueSpent(want fsm.Decimal) {
 	x.t.Helper()
 	if got := x.m.State().Wallets().Of("hot").RescueSpent(0); got != want {
 		x.t.Fatalf("the rescue has spent %s, want %s", got, want)
@@ -62,10 +62,10 @@ func TestOneApprovalOpensARescue(t *testing.T) {
 	airdrop := transaction(2, fsm.Payment{Token: address("airdrop"), To: haven, Amount: "7"})
 	x.signs(ether(0, "1000", haven), dollars(1, "5000", haven, fsm.NoAllowance), airdrop, callOf(3, withdrawAll), at(99))
 	x.signs(dollars(5, "0", shop, fsm.SetsAllowance), toOwn(ether(6, "0.05", shop)))
-	x.rescueSpent("0.057")
+	x.wantRescueSpent("0.057")
 	x.reload()
 	x.signs(withFee(ether(0, "1000", haven), "0.03"), withFee(ether(0, "999", haven), "0.031"), transaction(0), ether(0, "1000", haven))
-	x.rescueSpent("0.087")
+	x.wantRescueSpent("0.087")
 
 	x.expect(at(100), fsm.CodeDenied, "outside its range of 100")
 	x.expect(ether(7, "1", mallory), fsm.CodeState, "only transfers")
@@ -82,7 +82,7 @@ func TestOneApprovalOpensARescue(t *testing.T) {
 	dear := withFee(ether(7, "1", haven), "0.5") // beyond the budget, a transfer has its own approval
 	x.approves(dear)
 	x.signs(dear, dear)
-	x.rescueSpent("0.087")
+	x.wantRescueSpent("0.087")
 }
 
 func TestARescueBoundsItsOwnTransfersAtOneNonce(t *testing.T) {

@@ -177,7 +177,7 @@ func (c chainView) limitOf(p Payment) *Limit {
 	return c.limit(a.Symbol, p.destination())
 }
 
-func (c *ChainRules) calldata() uint32 { return cmp.Or(c.MaxCalldata, DefaultCalldata) }
+func (c *ChainRules) calldataLimit() uint32 { return cmp.Or(c.MaxCalldata, DefaultCalldata) }
 
 func findCall(rules []CallRule, contract, method string) (CallRule, bool) {
 	if i := slices.IndexFunc(rules, func(r CallRule) bool { return r.Contract == contract && r.Method == method }); i >= 0 {

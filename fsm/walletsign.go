@@ -37,7 +37,7 @@ func ConsumedNonce(chain uint64, sender string, nonce uint64) string {
 // SignRescue is SignTransfer for a wallet that is compromised or deactivated.
 type SignRescue SignTransfer
 
-// Command returns the command for an action: see Key.SignsBy.
+// Command returns the command for an action: see Key.SigningAction.
 func (c SignTransfer) Command(op Action) Command {
 	if op == OpSignRescue {
 		return SignRescue(c)
@@ -67,8 +67,8 @@ func Repeatable(c Command) bool {
 	return is
 }
 
-// withTerms returns the entry's command. If that is a transfer, it adds the Terms that approvers must see with it.
-func (x *execution) withTerms() Command {
+// commandWithTerms returns the entry's command. If that is a transfer, it adds the Terms that approvers must see with it.
+func (x *execution) commandWithTerms() Command {
 	var c SignTransfer
 	switch signed := x.entry.Command.(type) {
 	case SignTransfer:
@@ -104,7 +104,7 @@ func (c SignTransfer) sign(x *execution) error {
 	}
 	rules := d.classRules()
 	if d.approval != "" {
-		rules = append(rules, s.Wallets().approval(d.wallet.Rules.Approvers))
+		rules = append(rules, s.Wallets().approvalRule(d.wallet.Rules.Approvers))
 	}
 	if err := x.need(d.approval, rules...); err != nil {
 		return err
@@ -119,7 +119,7 @@ func (c SignTransfer) sign(x *execution) error {
 		s.wallets.Set(w.Key, &w)
 	}
 	d.noteLimits(x)
-	next := d.after()
+	next := d.spendAfter()
 	if len(d.before.Signings) == 0 {
 		next.Index = x.index
 	} else {
@@ -138,7 +138,7 @@ func (c SignTransfer) sign(x *execution) error {
 		d.record(x)
 	}
 	if d.level >= WayOutLevel {
-		for _, r := range d.superseded(x.entry.Actor) {
+		for _, r := range d.supersededRequests(x.entry.Actor) {
 			r.end(x, RequestOutdated, ReasonSuperseded)
 		}
 	}

@@ -47,7 +47,7 @@ func TestWhatRulesDoNotAllowIsRefused(t *testing.T) {
 	} {
 		x.expect(c, fsm.CodeInvalid, says)
 	}
-	x.hasSpent("0 0 0")
+	x.wantSpent("0 0 0")
 }
 
 func TestTheWindowSlides(t *testing.T) {
@@ -74,21 +74,21 @@ func TestTheWindowSlides(t *testing.T) {
 func TestReplacementsCountOnce(t *testing.T) {
 	x := newExchange(t, withoutApproval())
 	x.signs(ether(0, "3", shop), withFee(ether(0, "3", shop), "0.002"), ether(0, "3", shop), ether(0, "1", cold))
-	x.hasSpent("3 0 0.002")
+	x.wantSpent("3 0 0.002")
 	x.signs(dollars(0, "10", shop, fsm.NoAllowance))
-	x.hasSpent("3 10 0.002")
+	x.wantSpent("3 10 0.002")
 	x.expect(ether(0, "6", shop), fsm.CodeDenied, "per transaction")
 
 	// A large replacement counts for a whole period of its own.
 	x.wait(23 * time.Hour)
 	x.signs(ether(0, "5", mallory))
 	x.wait(2 * time.Hour)
-	x.hasSpent("5 0 0.001")
+	x.wantSpent("5 0 0.001")
 
 	x.signs(ether(1, "5", shop), ether(2, "5", shop), ether(3, "5", shop), dollars(4, "1000", shop, fsm.SetsAllowance))
 	x.expect(ether(5, "1", shop), fsm.CodeBudget, "")
 	x.signs(withFee(ether(3, "5", shop), "0.002"), transaction(3), transaction(5), dollars(6, "0", mallory, fsm.SetsAllowance))
-	x.hasSpent("20 1000 0.008")
+	x.wantSpent("20 1000 0.008")
 
 	for i := range 31 {
 		x.signs(ether(1, "1", address(fmt.Sprint(i))))
@@ -103,7 +103,7 @@ func TestFeesAreLimited(t *testing.T) {
 	x.signs(withFee(transaction(0), "0.019"))
 	x.expect(withFee(transaction(1), "0.01"), fsm.CodeBudget, "in fees")
 	x.signs(withFee(transaction(1), "0.009"))
-	x.hasSpent("0 0 0.03")
+	x.wantSpent("0 0 0.03")
 }
 
 func TestAnApprovalIsForOneTransfer(t *testing.T) {
@@ -173,7 +173,7 @@ func TestCallsMessagesAndSafes(t *testing.T) {
 	permit := message(call(dollars(0, "600", shop, fsm.AddsAllowance), fsm.KindTypedData, usdc, "Permit"), "a")
 	x.signs(permit, permit)
 	x.expect(message(permit, "b"), fsm.CodeBudget, "")
-	x.hasSpent("2 600 0.001")
+	x.wantSpent("2 600 0.001")
 
 	safe := message(call(transaction(0), fsm.KindSafe, cold, "SafeTx"), "c")
 	safe.Transfer.Inner, safe.Transfer.Details = dollars(0, "9000", mallory, 0).Transfer.Payments, []string{"nonce = 4"}
@@ -201,7 +201,7 @@ func TestOwnAddressesHaveTheirOwnLimit(t *testing.T) {
 	x.expect(sweep, fsm.CodeDenied, "outside its range")
 	sweep.Address = 9
 	x.signs(sweep, ether(1, "5", cold))
-	x.hasSpent("5 100 0.002")
+	x.wantSpent("5 100 0.002")
 	sweep.Consumes = []string{"another-sender"}
 	x.expect(sweep, fsm.CodeBudget, "to its own addresses")
 }
@@ -224,7 +224,7 @@ func TestAllowances(t *testing.T) {
 	open("50 USDC")
 	x.signs(dollars(7, "1", shop, fsm.AddsAllowance), withFee(dollars(7, "1", shop, fsm.AddsAllowance), "0.002"))
 	open("51 USDC")
-	x.hasSpent("0 151 0.004")
+	x.wantSpent("0 151 0.004")
 	x.signs(dollars(4, "0", shop, fsm.SetsAllowance), dollars(7, "0", shop, fsm.SetsAllowance)) // neither is sure to be mined last
 	x.wait(2 * aDay)
 	x.must(setRules(withChain(func(c *fsm.ChainRules) { c.Tokens, c.Limits = nil, nil })))
@@ -333,15 +333,15 @@ func bitcoins(inputs, amount, to string) fsm.SignTransfer {
 func TestBitcoinTransactionsThatAllShareAnInput(t *testing.T) {
 	x := newExchange(t, bitcoinRules("2"))
 	x.signs(bitcoins("ab", "1", shop), bitcoins("bc", "1", shop), bitcoins("b", "0.5", cold))
-	x.hasSpent("1 0.00001")
+	x.wantSpent("1 0.00001")
 	x.signs(bitcoins("cd", "1", shop)) // it can be mined with the first one
-	x.hasSpent("2 0.00002")
+	x.wantSpent("2 0.00002")
 	x.reload()
 	x.expect(bitcoins("a", "1", shop), fsm.CodeBudget, "") // and this one with the second
 
 	back := changed(bitcoins("b", "3", hot), func(c *fsm.SignTransfer) { c.Transfer.Payments[0].Own = true })
 	x.signs(back, changed(back, func(c *fsm.SignTransfer) { c.Fee = "2000" }))
-	x.hasSpent("2 0.00003")
+	x.wantSpent("2 0.00003")
 	back.Consumes = []string{"z"} // it replaces nothing, so it is a sweep
 	x.expect(back, fsm.CodeDenied, "own addresses")
 
@@ -428,7 +428,7 @@ func TestATighteningAllowsNothingNew(t *testing.T) {
 	x := newExchange(t, draw())
 	for round := range 60 {
 		was, next := draw(), draw()
-		for next.Loosens(&was, fsm.Bitcoin) != "" {
+		for next.WhyLooser(&was, fsm.Bitcoin) != "" {
 			next = draw()
 		}
 		tightened, kept := fmt.Sprint("tightened", round), fmt.Sprint("kept", round)

@@ -32,10 +32,10 @@ const shownRefusals = 3
 
 // RefusalOf returns the command that counts the refusal of a request with the given hash.
 func RefusalOf(name KeyName, hash [32]byte, message string) CountRefusal {
-	return CountRefusal{name, hash, Misuse{Detail: strings.TrimPrefix(message, forbiddenBy(name))}.Cleaned().Detail}
+	return CountRefusal{name, hash, Misuse{Detail: strings.TrimPrefix(message, forbiddenPrefix(name))}.Cleaned().Detail}
 }
 
-func forbiddenBy(name KeyName) string {
+func forbiddenPrefix(name KeyName) string {
 	return "the rules of wallet " + string(name) + " refuse this: "
 }
 
@@ -53,7 +53,7 @@ func (w *Wallet) refusals(now Time) []refusedRequest {
 // client can cause only a few entries in each period.
 func (ws Wallets) Counts(c CountRefusal) bool {
 	k, w, err := ws.find(c.Name)
-	return err == nil && w.Rules.StopAfterRefusals > 0 && !w.Stopped && k.SignsBy() == OpSignTransfer &&
+	return err == nil && w.Rules.StopAfterRefusals > 0 && !w.Stopped && k.SigningAction() == OpSignTransfer &&
 		!slices.ContainsFunc(w.refusals(ws.state.now), func(r refusedRequest) bool { return r.Hash == c.Hash })
 }
 
@@ -68,7 +68,7 @@ func (c CountRefusal) apply(x *execution) error {
 		next.Stopped, next.Refused = true, next.Refused[max(0, n-shownRefusals):]
 		id := x.state.KeyRecord(c.Name).ID
 		x.emit(Event{Subject: keySubject(c.Name), SubjectID: string(id), To: "stopped", Reason: c.Why, Detail: fmt.Sprintf("refusals=%d", n)})
-		x.raise(Misuse{
+		x.raiseMisuse(Misuse{
 			Kind: WalletRefused, Who: x.entry.Actor, Key: c.Name, Which: "stopped", Action: string(OpSignTransfer), First: now, Last: now,
 			Count: 1, Credential: x.entry.Credential.Serial, Detail: "the wallet is stopped until its approvers release it",
 		}.Cleaned())
@@ -94,13 +94,13 @@ func (w *Wallet) WhyStopped() string {
 	return text
 }
 
-// byStop refuses a transaction of a stopped wallet. A stop is weaker than a suspension, because a client can cause
+// checkNotStopped refuses a transaction of a stopped wallet. A stop is weaker than a suspension, because a client can cause
 // it: a cancellation or revocation goes to the approvers instead, and a rescue skips this check.
-func (d *decision) byStop() error {
+func (d *decision) checkNotStopped() error {
 	if !d.wallet.Stopped {
 		return nil
 	}
 	const format = "wallet %s is stopped after too many refusals, until its approvers release it (%s)"
-	return d.unlessWayOut("the number of refusals",
+	return d.refuseUnlessWayOut("the number of refusals",
 		refuse(CodeState, format, d.Name, suggest.Command("conclave wallet release %s", d.Name)))
 }

@@ -78,7 +78,7 @@ func (c SignRescue) terms() []Term { return SignTransfer(c).terms() }
 func (c SignTransfer) terms() []Term {
 	t, chain := &c.Transfer, c.Terms.chain(c.Transfer.ChainID)
 	all := []Term{{"name", c.Name}, {"kind", t.Kind}}
-	add := func(name string, v Value) { all = appendSet(all, name, v) }
+	add := func(name string, v Value) { all = appendIfSet(all, name, v) }
 	switch {
 	case t.ChainID != 0:
 		add("chain", ChainID(t.ChainID))
@@ -102,7 +102,7 @@ func (c SignTransfer) terms() []Term {
 		add("the Safe pays", chain.payment(p))
 	}
 	for _, d := range t.Details {
-		add("detail", withAddresses(d))
+		add("detail", markAddresses(d))
 	}
 	if t.Kind == KindMessage {
 		add("message", Quotation{string(t.Data)})
@@ -134,14 +134,14 @@ func (c SetRescue) terms() []Term {
 		{"name", c.Name}, {"pays", Phrase{"any amount of ", Rescuable("any asset"), " to ", Address(p.To)}},
 		{"signed by", p.By}, {"open for", p.For},
 	}
-	all = appendSet(all, "addresses", optional(p.Addresses > 0, "the first ", p.Addresses))
+	all = appendIfSet(all, "addresses", optional(p.Addresses > 0, "the first ", p.Addresses))
 	for _, b := range p.Budgets {
 		all = append(all, Term{"fees and top-ups at most", Phrase{b.Amount, " of the chain's own coin", on(b.ChainID)}})
 	}
 	for _, call := range p.Calls {
 		all = append(all, Term{"calls", Phrase{Address(call.Contract), on(call.ChainID), fmt.Sprintf(" with 0x%x", call.Data)}})
 	}
-	return appendSet(all, "reason", c.Reason)
+	return appendIfSet(all, "reason", c.Reason)
 }
 
 func (c ChangeAddressList) terms() []Term {
@@ -152,8 +152,8 @@ func (c ChangeAddressList) terms() []Term {
 	for _, address := range c.Addresses {
 		all = append(all, Term{verb, Address(address)})
 	}
-	all = appendSet(all, verb, optional(c.Count > 0, Decimal(fmt.Sprint(c.Count)), " staged addresses with SHA-256 ", c.Staged))
-	return appendSet(all, "reason", c.Reason)
+	all = appendIfSet(all, verb, optional(c.Count > 0, Decimal(fmt.Sprint(c.Count)), " staged addresses with SHA-256 ", c.Staged))
+	return appendIfSet(all, "reason", c.Reason)
 }
 
 func (a Asset) phrase() Phrase {
@@ -176,10 +176,10 @@ func (l Limit) phrase() Phrase {
 		{"approval_after", or(l.ApprovalAfter, Unset("never"))},
 		{"confirmed_by", or(base64.StdEncoding.EncodeToString(l.ConfirmedBy), Unset("nobody"))},
 	}
-	b = appendSet(b, "approval_above", l.ApprovalAbove)
-	b = appendSet(b, "without_approval", l.WithoutApproval)
-	b = appendSet(b, "per_client", l.PerClient)
-	b = appendSet(b, "per_destination", l.PerDestination)
-	b = appendSet(b, "allow_lists", joined(l.AllowLists))
+	b = appendIfSet(b, "approval_above", l.ApprovalAbove)
+	b = appendIfSet(b, "without_approval", l.WithoutApproval)
+	b = appendIfSet(b, "per_client", l.PerClient)
+	b = appendIfSet(b, "per_destination", l.PerDestination)
+	b = appendIfSet(b, "allow_lists", joined(l.AllowLists))
 	return Phrase{l.Asset, " to ", Separated(Addresses(l.To), ", "), ":", b}
 }

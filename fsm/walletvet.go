@@ -25,21 +25,21 @@ func (ws Wallets) assessForLevel(c *SignTransfer, op Action, by Actor) Assessmen
 	}
 	c.Coins, c.Expires = Coins{}, 0
 	a := ws.Assess(c, op, by)
-	if d := &a.decision; d.crowded && (op == OpSignRescue || c.Transfer.plainCancellation()) || d.uncounted() {
-		c.Consumes = apart(c)
+	if d := &a.decision; d.spendFull && (op == OpSignRescue || c.Transfer.isPlainCancellation()) || d.undercounts() {
+		c.Consumes = separateConsumes(c)
 		a = ws.Assess(c, op, by)
 	}
 	if a.Result.Code == CodeOK && a.Approval == "" {
-		for _, r := range a.decision.superseded(by) {
+		for _, r := range a.decision.supersededRequests(by) {
 			a.Supersedes = append(a.Supersedes, r.ID())
 		}
 	}
 	return a
 }
 
-// uncounted reports whether the decision has treated payments as a cancellation, although they need approvers, are
+// undercounts reports whether the decision has treated payments as a cancellation, although they need approvers, are
 // not allowed, or exceed what their spend counts already.
-func (d *decision) uncounted() bool {
+func (d *decision) undercounts() bool {
 	if !d.waived || d.op != OpSignTransfer {
 		return false
 	}
@@ -47,7 +47,7 @@ func (d *decision) uncounted() bool {
 	if err != nil || full.approval != "" {
 		return true
 	}
-	counted, fees := d.before.charges(d.wallet), d.wallet.total(d.chain.ChainID, nil)
+	counted, fees := d.before.charges(d.wallet), d.wallet.totalID(d.chain.ChainID, nil)
 	for id, n := range full.signing.charges(d.wallet, d.chain) {
 		if id != fees && (counted[id] == nil || n.Cmp(counted[id]) > 0) {
 			return true
@@ -56,9 +56,10 @@ func (d *decision) uncounted() bool {
 	return false
 }
 
-// apart returns a replacement for c.Consumes with which only fee bumps of the same transfer join the transaction's spend. The transaction
-// then counts in full beside the transactions that it replaces, which never undercounts, and their number cannot get it refused.
-func apart(c *SignTransfer) []string {
+// separateConsumes returns a replacement for c.Consumes with which only fee bumps of the same transfer join the transaction's spend. The
+// transaction then counts in full beside the transactions that it replaces, which never undercounts, and their number cannot get it
+// refused.
+func separateConsumes(c *SignTransfer) []string {
 	transfer, all := c.Transfer.Hash(), make([]string, len(c.Consumes))
 	for i, consumed := range c.Consumes {
 		all[i] = fmt.Sprintf("apart/%x", sha256.Sum256(append(transfer[:], consumed...)))

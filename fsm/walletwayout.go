@@ -6,38 +6,40 @@ import (
 	"slices"
 )
 
-// wayOut reports whether the transaction is a "way out", which takes back what the wallet has signed: it cancels a
+// isWayOut reports whether the transaction is a "way out", which takes back what the wallet has signed: it cancels a
 // transaction inside the window, or only revokes allowances. It moves nothing but its fee.
-func (d *decision) wayOut() bool {
+func (d *decision) isWayOut() bool {
 	t := &d.Transfer
 	pays := slices.ContainsFunc(t.Payments, func(p Payment) bool { return !p.revokes() })
 	cancels, revokes := t.Kind == KindCancellation && len(d.before.Signings) > 0, t.Kind == KindTransfer && len(t.Payments) > 0 && !pays
 	return d.level >= WayOutLevel && (cancels || revokes)
 }
 
-// unlessWayOut returns the given refusal, which is for a bound that a client can exhaust. For a way out it
+// refuseUnlessWayOut returns the given refusal, which is for a bound that a client can exhaust. For a way out it
 // requires the approvers instead, so that such a client cannot block a cancellation or revocation.
-func (d *decision) unlessWayOut(bound string, refusal error) error {
-	if !d.wayOut() {
+func (d *decision) refuseUnlessWayOut(bound string, refusal error) error {
+	if !d.isWayOut() {
 		return refusal
 	}
-	d.needsApprovers("this cancels or revokes what the wallet has signed, and exceeds " + bound)
+	d.requireApprovers("this cancels or revokes what the wallet has signed, and exceeds " + bound)
 	return nil
 }
 
-// outbids reports whether a way out may exceed the limit on one transaction's fee. A client can sign at that limit, and a chain only
-// accepts a replacement that pays more, so a way out may pay up to twice the fee of any transaction that it replaces.
-func (d *decision) outbids() bool {
+// mayExceedFeeLimit reports whether a way out may exceed the limit on one transaction's fee. A client can sign at that limit, and a chain
+// only accepts a replacement that pays more, so a way out may pay up to twice the fee of any transaction that it replaces.
+func (d *decision) mayExceedFeeLimit() bool {
 	atLeastHalf := func(g signing) bool { return d.fee.Cmp(new(big.Int).Lsh(g.Fee.Int(), 1)) <= 0 }
-	return d.wayOut() && slices.ContainsFunc(d.Consumes, func(consumed string) bool {
-		p, has := d.state.windows.consumed.Get(inWallet(d.Name, consumed))
+	return d.isWayOut() && slices.ContainsFunc(d.Consumes, func(consumed string) bool {
+		p, has := d.state.windows.consumed.Get(walletRecordID(d.Name, consumed))
 		return has && slices.ContainsFunc(p.Signings, atLeastHalf)
 	})
 }
 
-// plainCancellation reports whether the transfer is a cancellation without a withdrawal id. All such cancellations
+// isPlainCancellation reports whether the transfer is a cancellation without a withdrawal id. All such cancellations
 // in a spend share one signing.
-func (t *Transfer) plainCancellation() bool { return t.Kind == KindCancellation && t.Withdrawal == "" }
+func (t *Transfer) isPlainCancellation() bool {
+	return t.Kind == KindCancellation && t.Withdrawal == ""
+}
 
 // asksForWayOut reports whether the entry's request is for a rescue, a cancellation or a revocation, or for a command that one of
 // them may need first.
@@ -50,7 +52,7 @@ func (x *execution) asksForWayOut() bool {
 		return true
 	case SignTransfer:
 		d, _ := x.state.Wallets().decide(&c, OpSignTransfer, x.entry.Actor) // the same decision has succeeded on a copy of the state
-		return d.wayOut()
+		return d.isWayOut()
 	}
 	return false
 }
@@ -66,11 +68,11 @@ func (x *execution) approvesWayOut() bool {
 	return r != nil && r.WayOut
 }
 
-// superseded lists an identity's open requests for a transfer that is about to be signed without approvers. Each
+// supersededRequests lists an identity's open requests for a transfer that is about to be signed without approvers. Each
 // of these requests would pay the transfer a second time. A fee bump of a transfer that was allowed before
 // supersedes no request, because the request is then for another payment.
-func (d *decision) superseded(by Actor) (all []*ChangeRequest) {
-	if d.signing.Approval != nil || d.bumpsUnapproved() {
+func (d *decision) supersededRequests(by Actor) (all []*ChangeRequest) {
+	if d.signing.Approval != nil || d.alreadyAllowedUnapproved() {
 		return nil
 	}
 	var transfer []byte

@@ -9,7 +9,7 @@ import (
 
 // FillWalletTable makes a wallet's "spends", "withdrawals" or "allowances" count as full, without a million entries.
 func (m *Machine) FillWalletTable(wallet KeyName, table string) {
-	m.work.windows.add(inWallet(wallet, table), big.NewInt(MaxSpends))
+	m.work.windows.add(walletRecordID(wallet, table), big.NewInt(MaxSpends))
 	m.Publish()
 }
 

@@ -16,7 +16,7 @@ func (x *exchange) raised() *exchange {
 // vetted is the command that a node would propose.
 func (x *exchange) vetted(c fsm.SignTransfer) fsm.SignTransfer {
 	s := x.m.State().At(x.clock)
-	s.Wallets().Vet(&c, s.KeyRecord(c.Name).SignsBy(), x.app.id)
+	s.Wallets().Vet(&c, s.KeyRecord(c.Name).SigningAction(), x.app.id)
 	return c
 }
 
@@ -73,7 +73,7 @@ func TestFeeLimitsSendAWayOutToTheApprovers(t *testing.T) {
 	revoke := dollars(2, "0", shop, fsm.SetsAllowance)
 	x.approves(revoke)
 	x.signs(revoke)
-	x.hasSpent("1 1 0.051")
+	x.wantSpent("1 1 0.051")
 	x.expect(dollars(3, "0", shop, fsm.SetsAllowance), fsm.CodeNeedsApproval, "limit on fees")
 }
 

@@ -29,7 +29,7 @@ type withdrawal struct {
 	Last      string `cbor:"7,keyasint,omitempty" level:"3"` // the id of the latest transaction
 }
 
-func (u *withdrawal) id() string { return inWallet(u.Wallet, u.ID) }
+func (u *withdrawal) id() string { return walletRecordID(u.Wallet, u.ID) }
 
 // endID returns the record's id in windows.ends. The extra space keeps it apart from the id of any spend, which has only one space.
 func (u *withdrawal) endID() string { return endID(u.Until, " "+u.id()) }
@@ -45,13 +45,13 @@ func (u *withdrawal) put(s *State) {
 
 func (u *withdrawal) link(s *State) {
 	s.windows.ends.Set(u.endID(), expiring{u.Until, u})
-	s.windows.add(inWallet(u.Wallet, withdrawalCount), big.NewInt(1))
+	s.windows.add(walletRecordID(u.Wallet, withdrawalCount), big.NewInt(1))
 }
 
 func (u *withdrawal) remove(s *State) {
 	s.withdrawals.Delete(u.id())
 	s.windows.ends.Delete(u.endID())
-	s.windows.add(inWallet(u.Wallet, withdrawalCount), big.NewInt(-1))
+	s.windows.add(walletRecordID(u.Wallet, withdrawalCount), big.NewInt(-1))
 }
 
 func (u *withdrawal) expire(s *State) { u.remove(s) }
@@ -61,8 +61,8 @@ func (s *restoration) restoreWithdrawal(u *withdrawal) error {
 	return nil
 }
 
-// withdrawals returns the transfer's withdrawal id, or the withdrawal ids of its payments.
-func (t *Transfer) withdrawals() (ids []string) {
+// walletWithdrawalIDs returns the transfer's withdrawal id, or the withdrawal ids of its payments.
+func (t *Transfer) walletWithdrawalIDs() (ids []string) {
 	if t.Withdrawal != "" {
 		ids = append(ids, t.Withdrawal)
 	}
@@ -74,9 +74,9 @@ func (t *Transfer) withdrawals() (ids []string) {
 	return ids
 }
 
-// checkWithdrawals refuses malformed ids of payments.
-func (t *Transfer) checkWithdrawals() error {
-	ids := t.withdrawals()
+// checkWalletWithdrawalIDs refuses malformed ids of payments.
+func (t *Transfer) checkWalletWithdrawalIDs() error {
+	ids := t.walletWithdrawalIDs()
 	if t.Withdrawal != "" && len(ids) > 1 {
 		return invalid("give one withdrawal id for the transaction, or one for each payment, but not both")
 	}
@@ -118,7 +118,7 @@ func confirmableUntil(at Time) Time { return at.Add(clockGrace + ConfirmationLif
 // RememberedUntil is when the cluster would forget the withdrawal ids of an allowed transaction; zero if it has none.
 func (a Assessment) RememberedUntil() Time {
 	d := &a.decision
-	if a.Result.Code != CodeOK || len(d.Transfer.withdrawals()) == 0 {
+	if a.Result.Code != CodeOK || len(d.Transfer.walletWithdrawalIDs()) == 0 {
 		return 0
 	}
 	return d.rememberedUntil(d.wallet, d.state.now)
@@ -127,7 +127,7 @@ func (a Assessment) RememberedUntil() Time {
 // bindWithdrawals ties the transaction's withdrawal ids to the spend that it has joined, until the given time. For
 // accepted, see decision.accepted.
 func (c *SignTransfer) bindWithdrawals(s *State, w *Wallet, p *spend, until Time, accepted map[string]Time) {
-	for _, id := range c.Transfer.withdrawals() {
+	for _, id := range c.Transfer.walletWithdrawalIDs() {
 		u := &withdrawal{Wallet: w.Key, ID: id, Spend: p.Index, Until: until}
 		if s.FeatureLevel() >= WayOutLevel {
 			u.Consumes, u.Confirmed, u.Last = slices.Clone(p.Consumes[:min(len(p.Consumes), keptConsumed)]), accepted[id], c.ID
@@ -136,12 +136,12 @@ func (c *SignTransfer) bindWithdrawals(s *State, w *Wallet, p *spend, until Time
 	}
 }
 
-// byWithdrawal refuses a withdrawal id that belongs to earlier transactions which this transaction does not replace. If their spend has
-// left the window, it narrows d.consumes, so that any later replacement excludes the earlier transactions too. On a chain without nonces,
-// it also refuses a second id for the same bytes: two equal withdrawals that name the same recent block would be paid only once.
-func (d *decision) byWithdrawal() error {
-	for _, id := range d.Transfer.withdrawals() {
-		used, has := d.state.withdrawals.Get(inWallet(d.Name, id))
+// checkWalletWithdrawalReuse refuses a withdrawal id that belongs to earlier transactions which this transaction does not replace. If their
+// spend has left the window, it narrows d.consumes, so that any later replacement excludes the earlier transactions too. On a chain without
+// nonces, it also refuses a second id for the same bytes: two equal withdrawals that name the same recent block would be paid only once.
+func (d *decision) checkWalletWithdrawalReuse() error {
+	for _, id := range d.Transfer.walletWithdrawalIDs() {
+		used, has := d.state.withdrawals.Get(walletRecordID(d.Name, id))
 		if has && used.Spend == d.before.Index {
 			continue
 		}
@@ -153,10 +153,10 @@ func (d *decision) byWithdrawal() error {
 		if !has {
 			continue
 		}
-		d.consumes = slices.DeleteFunc(slices.Clone(d.after().Consumes), func(c string) bool { return !slices.Contains(used.Consumes, c) })
+		d.consumes = slices.DeleteFunc(slices.Clone(d.spendAfter().Consumes), func(c string) bool { return !slices.Contains(used.Consumes, c) })
 		switch {
 		case len(d.consumes) > 0:
-			d.revives = used.Last
+			d.replacedExpiredID = used.Last
 		case d.chain.family.exclusion == byBytes:
 			d.routine, d.duplicate = true, used
 			return d.forbid("withdrawal %s was signed already in another transaction, and the chain could execute both: "+
@@ -169,37 +169,37 @@ func (d *decision) byWithdrawal() error {
 	return nil
 }
 
-// confirmed checks the second service's signatures, if the limit demands them. There is either one signature for
+// checkConfirmations checks the second service's signatures, if the limit demands them. There is either one signature for
 // the transfer, or one for each of its payments.
-func (d *decision) confirmed(l *Limit) error {
+func (d *decision) checkConfirmations(l *Limit) error {
 	if len(l.ConfirmedBy) == 0 {
 		return nil
 	}
 	if len(d.Confirmations) == 0 {
-		return d.confirms(l, &d.Transfer, d.Confirmation, "this transfer")
+		return d.checkConfirmation(l, &d.Transfer, d.Confirmation, "this transfer")
 	}
 	for i, p := range d.Transfer.Payments {
 		if d.chain.limitOf(p) != l {
 			continue
 		}
-		if err := d.confirms(l, d.Transfer.Alone(i), d.Confirmations[i], "the payment to "+p.To); err != nil {
+		if err := d.checkConfirmation(l, d.Transfer.Alone(i), d.Confirmations[i], "the payment to "+p.To); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (d *decision) confirms(l *Limit, t *Transfer, c Confirmation, what string) error {
+func (d *decision) checkConfirmation(l *Limit, t *Transfer, c Confirmation, what string) error {
 	if t.Withdrawal == "" || len(c.Signature) == 0 {
-		to := l.group()
+		to := l.describeDestinations()
 		if t != &d.Transfer {
 			to = t.Payments[0].To
 		}
 		return d.forbid("%s to %s needs a withdrawal id, and the signature of the service in confirmed_by", l.Asset, to)
 	}
 	text := t.ConfirmationTextAt(d.level, d.state.cluster.ID, d.Name, c.IssuedAt)
-	used, remembered := d.state.withdrawals.Get(inWallet(d.Name, t.Withdrawal))
-	switch issued := c.issued(); {
+	used, remembered := d.state.withdrawals.Get(walletRecordID(d.Name, t.Withdrawal))
+	switch issued := c.issuedTime(); {
 	case !(warrant.Signature{Key: l.ConfirmedBy, Value: c.Signature}).Verifies([]byte(text)):
 		return d.forbid("the confirmation is not a signature by the service in confirmed_by over %s; conclave wallet check shows the text%s",
 			what, t.ownerHint(d.level))
@@ -214,7 +214,7 @@ func (d *decision) confirms(l *Limit, t *Transfer, c Confirmation, what string) 
 	if d.accepted == nil {
 		d.accepted = map[string]Time{}
 	}
-	d.accepted[t.Withdrawal] = c.issued()
+	d.accepted[t.Withdrawal] = c.issuedTime()
 	return nil
 }
 
@@ -239,7 +239,7 @@ type Confirmation struct {
 // ConfirmationLife is how long after it was issued a confirmation is accepted: as long as approvers may take.
 const ConfirmationLife = RequestLife
 
-func (c Confirmation) issued() Time { return Time(c.IssuedAt * 1000) }
+func (c Confirmation) issuedTime() Time { return Time(c.IssuedAt * 1000) }
 
 func (c Confirmation) malformed() bool {
 	return c.IssuedAt < 0 || c.IssuedAt > int64(lastInstant)/1000 || len(c.Signature) > maxRecipient

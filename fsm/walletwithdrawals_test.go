@@ -23,7 +23,7 @@ func TestAStuckWithdrawalIsReplacedWhileItsIDIsRemembered(t *testing.T) {
 	elsewhere := changed(first, func(c *fsm.SignTransfer) { c.Consumes = []string{"1/1"} })
 	x.expect(elsewhere, fsm.CodeDenied, "signed already")
 	x.signs(transaction(0), withFee(first, "0.002"))
-	x.hasSpent("1 0 0.002")
+	x.wantSpent("1 0 0.002")
 
 	x.wait(3 * aDay) // a client cannot revive the forgotten id with a transaction that needs no confirmation
 	x.signs(changed(transaction(1), func(c *fsm.SignTransfer) { c.Transfer.Withdrawal, c.Confirmation = "w1", first.Confirmation }))
@@ -90,6 +90,6 @@ func TestABatchHasAWithdrawalIDForEachCustomer(t *testing.T) {
 		t.Errorf("the history has %s", lost[0].Detail)
 	}
 	x.countAgain(lost)
-	x.hasSpent("2 0 0.001")
+	x.wantSpent("2 0 0.001")
 	x.expect(batch(1, "d", "a"), fsm.CodeDenied, "withdrawal a was signed already")
 }

@@ -85,8 +85,8 @@ misjudge_versions() {
     's/^\tif v\.SignedOff\(\) &&/& planted != "sign-off-ignored" \&\&/'
   edit fsm/fate.go \
     's/^func \(k \*Key\) applyReport\(.*\{$/& if planted == "late-write-ignored" \&\& used.WroteAt != 0 { return }/' \
-    's/^\tcase stated && used\.At\.After\(v\.SignOff\.At\)/& \&\& planted != "use-ignored"/' \
-    's/^\tcase stated && used\.Asked:$/& if planted == "attempt-ignored" { return true }/' \
+    's/^\tcase wasSignedOff && used\.At\.After\(v\.SignOff\.At\)/& \&\& planted != "use-ignored"/' \
+    's/^\tcase wasSignedOff && used\.Asked:$/& if planted == "attempt-ignored" { return true }/' \
     's/^func \(x \*execution\) withdrawAllSignOffs\(\) \{$/& if planted == "restore-keeps-sign-offs" { return }/' \
     's/^\tcase (v\.DestroyIfFinished && !s\.Finish)/case planted == "destruction-always-held" || \1/'
   edit fsm/faterestore.go \
@@ -98,13 +98,13 @@ mistime_steps() {
   edit fsm/rollover.go \
     's/^func \(k Key\) publishSuccessor\(.*\{$/& if planted == "short-publication" { wait = time.Hour }/' \
     's/^func \(k \*Key\) RollsOver\(.*\{$/& if planted == "never-rotated" { return false }/' \
-    's/^func \(k \*Key\) withdraws\(.*\{$/& if planted == "never-withdrawn" { return false }/' \
+    's/^func \(k \*Key\) needsUnpublishing\(.*\{$/& if planted == "never-withdrawn" { return false }/' \
     's/lost\.Before\(v\.CreatedAt\)/(& || planted == "first-restore-forgotten" \&\& replaced.Before(lost))/'
   edit fsm/steps.go 's/^func \(s Schedule\) AwaitsRotation\(.*\{$/& if planted == "end-before-rotation" { return false }/'
   edit fsm/autodestroy.go \
-    's/^func \(k \*Key\) retires\(.*\{$/& if planted == "never-destroyed" { return false }/' \
+    's/^func \(k \*Key\) isRetiredByClass\(.*\{$/& if planted == "never-destroyed" { return false }/' \
     's/^\tx\.state\.ledger\.PeriodsSince = .*$/if planted != "period-not-restarted" { & }/'
-  edit fsm/renewalorder.go 's/^\t+x\.republish\(.*\)$/if planted != "seal-ignored" { & }/'
+  edit fsm/renewalorder.go 's/^\t+x\.restartPublication\(.*\)$/if planted != "seal-ignored" { & }/'
   edit vault/outages.go 's/^\tif !unreported/& || planted == "outage-ignored"/'
   edit vault/issuer/status.go 's/; ok /\; ok \&\& (planted != "old-revocations-omitted" || c.Version == i.Record.Primary) /'
 }

@@ -162,10 +162,10 @@ func (ks *Keys) importKeyHere(ctx context.Context, q importKeyQuery) (ImportKey,
 	if k, taken := ks.plane.State().Key(q.Name); taken && q.Algorithm != "" && !k.TakesImports() {
 		return ImportKey{}, &control.Refused{Code: fsm.CodeExists, Message: fmt.Sprintf("key %s exists or existed: names are never reused", q.Name)}
 	}
-	if s := ks.plane.State(); ks.imports.full(q.Caller.ID) != nil { // a thief who is shut out keeps no places
+	if s := ks.plane.State(); ks.imports.checkRoom(q.Caller.ID) != nil { // a thief who is shut out keeps no places
 		ks.imports.drop(func(h *heldImport) bool { return !h.used && policy.Identify(s, h.owner) != nil })
 	}
-	if err := ks.imports.full(q.Caller.ID); err != nil {
+	if err := ks.imports.checkRoom(q.Caller.ID); err != nil {
 		return ImportKey{}, err
 	}
 	key, err := ks.newImportKey(ctx, q)
@@ -346,7 +346,7 @@ func (ks *Keys) importHere(ctx context.Context, q importQuery) (imported, error)
 	if err != nil {
 		return imported{}, err
 	}
-	if err := h.fits(q); err != nil {
+	if err := h.checkMaterial(q); err != nil {
 		return imported{}, err
 	}
 	h.mu.Lock()

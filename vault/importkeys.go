@@ -43,8 +43,8 @@ type ImportKey struct {
 	Warning   string        `cbor:"-"`                   // set if a soft token holds it although the cluster has a device
 }
 
-// fits refuses material whose import is certain to fail, before the import key is spent on it.
-func (k ImportKey) fits(q importQuery) error {
+// checkMaterial refuses material whose import is certain to fail, before the import key is spent on it.
+func (k ImportKey) checkMaterial(q importQuery) error {
 	if q.Form != "" && q.Form != k.Form {
 		return fmt.Errorf("%w: the import key takes the form %s, but the material is wrapped as %s; wrap it again with that hash "+
 			"(hash_function in Vault's API), or use conclave key import", control.ErrInvalid, k.Form.Name(), q.Form.Name())
@@ -77,13 +77,13 @@ type heldImport struct {
 	failure string // why there is no outcome
 }
 
-func (k *importKeys) full(owner fsm.Actor) error {
+func (k *importKeys) checkRoom(owner fsm.Actor) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.roomLocked(owner)
+	return k.checkRoomLocked(owner)
 }
 
-func (k *importKeys) roomLocked(owner fsm.Actor) error {
+func (k *importKeys) checkRoomLocked(owner fsm.Actor) error {
 	waiting, has := 0, false
 	for _, h := range k.held {
 		if !h.used {
@@ -120,7 +120,7 @@ func (k *importKeys) spend(h *heldImport) {
 func (k *importKeys) put(h *heldImport) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if err := k.roomLocked(h.owner.ID); err != nil {
+	if err := k.checkRoomLocked(h.owner.ID); err != nil {
 		return err
 	}
 	if k.held == nil {
@@ -146,8 +146,8 @@ func (k *importKeys) find(q importQuery, now time.Time) (*heldImport, error) {
 	return h, nil
 }
 
-// open returns the owner's newest open import key that still waits for material, or the zero value.
-func (k *importKeys) open(_ context.Context, owner fsm.Actor) (newest ImportKey, _ error) {
+// newestOpen returns the owner's newest open import key that still waits for material, or the zero value.
+func (k *importKeys) newestOpen(_ context.Context, owner fsm.Actor) (newest ImportKey, _ error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, h := range k.held {

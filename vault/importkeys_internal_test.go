@@ -74,7 +74,7 @@ func TestImportKeysAreBounded(t *testing.T) {
 		}
 	}
 	more, _ := held("n1/more", time.Now().Add(time.Hour), policy.Principal{})
-	if err := keys.full(""); !errors.Is(err, control.ErrImportKeys) {
+	if err := keys.checkRoom(""); !errors.Is(err, control.ErrImportKeys) {
 		t.Errorf("full: %v", err)
 	}
 	if err := keys.put(more); !errors.Is(err, control.ErrImportKeys) {

@@ -88,8 +88,10 @@ func readPosition(order, token string) (position, error) {
 	return position{}, fmt.Errorf("%w: the page token %.40q is not of this order; list again from the beginning", control.ErrInvalid, token)
 }
 
-// sorted returns one page in the filter's order. It visits each candidate once, and holds at most two pages.
-func (f KeyFilter) sorted(ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, token string, size int) (KeyPage, error) {
+// sortedPage returns one page in the filter's order. It visits each candidate once, and holds at most two pages.
+func (f KeyFilter) sortedPage(
+	ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, token string, size int,
+) (KeyPage, error) {
 	field, reversed := strings.CutPrefix(f.OrderBy, "-")
 	value, compare := keyOrders[field], position.compare
 	if value == nil {

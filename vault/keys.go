@@ -40,7 +40,7 @@ func (ks *Keys) answerPeers() {
 	control.Handle(ks.plane, kindGenerate, ks.generateNext)
 	control.HandleClient(ks.plane, kindImport, ks.importHere)
 	control.HandleClient(ks.plane, kindImportKey, ks.importKeyHere)
-	control.HandleClient(ks.plane, kindOpenKey, ks.imports.open)
+	control.HandleClient(ks.plane, kindOpenKey, ks.imports.newestOpen)
 	control.HandleClient(ks.plane, kindExport, ks.exportForPeer)
 }
 
@@ -451,7 +451,7 @@ func (ks *Keys) List(ctx context.Context, c policy.Principal, f KeyFilter, token
 		}
 	}
 	if f.OrderBy != "" {
-		return f.sorted(ctx, s, fsm.TimeOf(ks.plane.Now()), c, token, size)
+		return f.sortedPage(ctx, s, fsm.TimeOf(ks.plane.Now()), c, token, size)
 	}
 	name, is := strings.CutPrefix(token, afterKey)
 	if token != "" && (!is || fsm.ValidKeyName(name) != nil) {

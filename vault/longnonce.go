@@ -9,9 +9,9 @@ import (
 	"github.com/conclave-vault/conclave/vault/guard"
 )
 
-// longNonce reports whether this node's device encrypts with 16-byte nonces. It returns an error if readers could not open such a
+// usesLongNonce reports whether this node's device encrypts with 16-byte nonces. It returns an error if readers could not open such a
 // ciphertext: a bare ciphertext has no header to give the nonce's length, and a node of feature level 1 does not know the header's format.
-func (cr *Crypto) longNonce(ctx context.Context, in Plaintext) (bool, error) {
+func (cr *Crypto) usesLongNonce(ctx context.Context, in Plaintext) (bool, error) {
 	if !cr.gcm.LongNonce {
 		return false, nil
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 )
 
-// silentLooks is how many consecutive checks must find the log silent before the scheduler concludes that the cluster is down.
-const silentLooks = 60
+// silentChecksForOutage is how many consecutive checks must find the log silent before the scheduler concludes that the cluster is down.
+const silentChecksForOutage = 60
 
 // outages distinguishes a silence of the log in which the cluster was down from a jump of the clocks. Only the scheduler uses it.
 type outages struct {
@@ -23,7 +23,7 @@ func (o *outages) watch(s *fsm.State, now fsm.Time) {
 		return
 	}
 	o.silent++
-	if o.silent >= silentLooks {
+	if o.silent >= silentChecksForOutage {
 		o.down = now
 	}
 }
@@ -41,7 +41,7 @@ func (o *outages) report(ctx context.Context, plane *control.Plane) error {
 	if !unreported {
 		return nil
 	}
-	if len(plane.State().Schedule().Publishing()) > 0 {
+	if len(plane.State().Schedule().KeysPublishingSuccessor()) > 0 {
 		if _, err := plane.Propose(ctx, fsm.KeepTime{OutageEnded: silence.Until}); err != nil {
 			return err
 		}

@@ -35,13 +35,15 @@ func (o ownSecrets) Seal(ctx context.Context, purpose string, secret []byte) ([]
 	if err := o.keys.makeOwn(ctx, o.kind.name); err != nil {
 		return nil, err
 	}
-	sealed, err := o.crypto.encrypt(inside(ctx), o.request(o.kind.seal), Plaintext{Bytes: secret, Context: Context{o.kind.label: purpose}})
+	sealed, err := o.crypto.encrypt(withoutExit(ctx), o.request(o.kind.seal),
+		Plaintext{Bytes: secret, Context: Context{o.kind.label: purpose}})
 	return sealed.Bytes, err
 }
 
 // Open implements identity.Secrets.
 func (o ownSecrets) Open(ctx context.Context, purpose string, sealed []byte) ([]byte, error) {
-	secret, err := o.crypto.decrypt(inside(ctx), o.request(o.kind.open), Ciphertext{Bytes: sealed, Context: Context{o.kind.label: purpose}})
+	secret, err := o.crypto.decrypt(withoutExit(ctx), o.request(o.kind.open),
+		Ciphertext{Bytes: sealed, Context: Context{o.kind.label: purpose}})
 	return secret.Bytes, err
 }
 
@@ -49,8 +51,10 @@ func (o ownSecrets) request(op fsm.Action) guard.Request {
 	return guard.Request{Caller: o.keys.plane.Self(o.keys.plane.State()), Op: op, Name: o.kind.name}
 }
 
-// inside returns a context for a result that stays in the node, so that the guard does not treat the caller's connection as its exit.
-func inside(ctx context.Context) context.Context { return context.WithValue(ctx, guard.ExitKey, false) }
+// withoutExit returns a context for a result that stays in the node, so that the guard does not treat the caller's connection as its exit.
+func withoutExit(ctx context.Context) context.Context {
+	return context.WithValue(ctx, guard.ExitKey, false)
+}
 
 // makeOwn makes one of the cluster's own AES keys when it is first needed.
 func (ks *Keys) makeOwn(ctx context.Context, name fsm.KeyName) error {

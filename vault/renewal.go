@@ -19,7 +19,7 @@ const (
 
 func (sc *scheduler) answerPeers() {
 	control.Handle(sc.plane, kindRenew, sc.certifySuccessor)
-	control.Handle(sc.plane, kindPublishes, sc.publishes)
+	control.Handle(sc.plane, kindPublishes, sc.checkPublishesCRL)
 }
 
 func (sc *scheduler) certifySuccessor(ctx context.Context, d fsm.Due) (fsm.ExecuteDue, error) {
@@ -28,14 +28,14 @@ func (sc *scheduler) certifySuccessor(ctx context.Context, d fsm.Due) (fsm.Execu
 	})
 }
 
-func (sc *scheduler) publishes(ctx context.Context, d fsm.Due) (struct{}, error) {
+func (sc *scheduler) checkPublishesCRL(ctx context.Context, d fsm.Due) (struct{}, error) {
 	return struct{}{}, sc.issuers.Publishes(ctx, fsm.KeyName(d.Subject), d.Version)
 }
 
-// renewal returns the command that renews a CA. It checks the owner's rights again after the signature, because replicas refuse
+// renewalCommand returns the command that renews a CA. It checks the owner's rights again after the signature, because replicas refuse
 // the command if anything was restricted since the check, and generating a key can take seconds.
-func (sc *scheduler) renewal(ctx context.Context, s *fsm.State, d fsm.Due) (fsm.ExecuteDue, error) {
-	if err := sc.mayRenew(ctx, s, d); err != nil {
+func (sc *scheduler) renewalCommand(ctx context.Context, s *fsm.State, d fsm.Due) (fsm.ExecuteDue, error) {
+	if err := sc.checkMayRenew(ctx, s, d); err != nil {
 		return fsm.ExecuteDue{}, err
 	}
 	c, err := onAnyNode(ctx, sc.plane, kindRenew, d, sc.certifySuccessor)
@@ -47,10 +47,10 @@ func (sc *scheduler) renewal(ctx context.Context, s *fsm.State, d fsm.Due) (fsm.
 	if c.Renewed != nil {
 		c.Renewed.Checked = s.Applied()
 	}
-	return c, sc.mayRenew(ctx, s, d)
+	return c, sc.checkMayRenew(ctx, s, d)
 }
 
-func (sc *scheduler) mayRenew(ctx context.Context, s *fsm.State, d fsm.Due) error {
+func (sc *scheduler) checkMayRenew(ctx context.Context, s *fsm.State, d fsm.Due) error {
 	k := s.KeyRecord(fsm.KeyName(d.Subject))
 	if k == nil || k.Renewal == nil {
 		return fmt.Errorf("%w: %s has no standing order", guard.ErrNotFound, d.Subject)
@@ -59,9 +59,9 @@ func (sc *scheduler) mayRenew(ctx context.Context, s *fsm.State, d fsm.Due) erro
 	return err
 }
 
-// mayTakeOver returns an error, which keeps a CA's successor waiting, while the successor has an obstacle or no
+// checkMayTakeOver returns an error, which keeps a CA's successor waiting, while the successor has an obstacle or no
 // node can sign its CRL, as in a sealed cluster.
-func (sc *scheduler) mayTakeOver(ctx context.Context, s *fsm.State, d fsm.Due) error {
+func (sc *scheduler) checkMayTakeOver(ctx context.Context, s *fsm.State, d fsm.Due) error {
 	k := s.KeyRecord(fsm.KeyName(d.Subject))
 	next, certified := s.Issuers().Of(fsm.KeyName(d.Subject)).Chain(d.Version)
 	if k == nil || !certified || k.SwitchAt(d.Version).IsZero() {
@@ -70,6 +70,6 @@ func (sc *scheduler) mayTakeOver(ctx context.Context, s *fsm.State, d fsm.Due) e
 	if why := policy.SwitchObstacle(s, k, next); why != "" {
 		return fmt.Errorf("%w: %s", guard.ErrKeyState, why)
 	}
-	_, err := onAnyNode(ctx, sc.plane, kindPublishes, d, sc.publishes)
+	_, err := onAnyNode(ctx, sc.plane, kindPublishes, d, sc.checkPublishesCRL)
 	return err
 }

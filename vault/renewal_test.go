@@ -62,8 +62,8 @@ func (w *renewing) deny(scope fsm.Scope) {
 	w.Propose(fsm.ChangeGrants{Add: []fsm.Grant{{Rule: deny, Reach: fsm.Everything}}})
 }
 
-// schedule lets the scheduler try once, and checks how often it has asked n2, and how many versions the CA has then.
-func (w *renewing) schedule(asked int32, versions int) {
+// wantScheduled lets the scheduler try once, and checks how often it has asked n2, and how many versions the CA has then.
+func (w *renewing) wantScheduled(asked int32, versions int) {
 	w.t.Helper()
 	time.Sleep(3 * time.Second)
 	got := len(w.Node("n1").Replica.State().KeyRecord("ca").Versions)
@@ -76,13 +76,13 @@ func TestNothingIsSignedForAnOwnerWithoutTheRight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newRenewing(t, func(*renewing) {})
 		w.deny("root")
-		w.schedule(0, 1)
+		w.wantScheduled(0, 1)
 	})
 }
 
 func TestARightThatIsLostDuringTheSignatureStopsTheRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		newRenewing(t, func(w *renewing) { w.deny("root") }).schedule(1, 1)
+		newRenewing(t, func(w *renewing) { w.deny("root") }).wantScheduled(1, 1)
 	})
 }
 
@@ -105,7 +105,7 @@ func TestOnlyASuccessorWaitsForANodeThatCanSignItsCRL(t *testing.T) {
 		w := newRenewing(t, func(w *renewing) {
 			w.deny("other")
 		})
-		w.schedule(1, 2)
+		w.wantScheduled(1, 2)
 		mayTakeOver := func(name string, v fsm.Version) error {
 			return w.Node("n1").MayTakeOver(t.Context(), fsm.Due{Kind: fsm.DueActivate, Subject: name, Version: v})
 		}

@@ -170,9 +170,9 @@ func (sc *scheduler) execute(ctx context.Context, s *fsm.State, d fsm.Due) error
 	case fsm.DueRotate, fsm.DueUses:
 		c.Material, err = sc.rotationMaterial(ctx, s, d)
 	case fsm.DueRenew:
-		c, err = sc.renewal(ctx, s, d)
+		c, err = sc.renewalCommand(ctx, s, d)
 	case fsm.DueActivate:
-		err = sc.mayTakeOver(ctx, s, d)
+		err = sc.checkMayTakeOver(ctx, s, d)
 	}
 	if err != nil {
 		sc.putOff(ctx, d, err)

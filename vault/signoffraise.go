@@ -28,7 +28,7 @@ func (v *Vault) beforeRaise(ctx context.Context, level uint32) error {
 			return fmt.Errorf("%w: node %s could not search its lifecycle log for withdrawn sign-offs; try again, with a longer "+
 				"--timeout or on another node: %w", control.ErrUnavailable, v.Control.Node, err)
 		}
-		if withdrawal, overruled := s.Overruled(e); overruled && !found[withdrawal] {
+		if withdrawal, overruled := s.FindOverrulingSignOff(e); overruled && !found[withdrawal] {
 			found[withdrawal] = true
 			withdrawals = append(withdrawals, withdrawal)
 		}

@@ -24,7 +24,7 @@ func (ks *Keys) CreateWallet(
 	spec, algorithm, invalid := spec.Normal(imports)
 	n.Algorithm, n.Labels = algorithm, sorted(ks.plane.State().NormalLabels(n.Labels))
 	// The caller's rights are checked first, and all checks come before an import key is spent.
-	err := cmp.Or(ks.mayName(ctx, c, action, n), invalid, ks.admitsChain(spec.Chain))
+	err := cmp.Or(ks.mayName(ctx, c, action, n), invalid, ks.checkChainLevel(spec.Chain))
 	if err != nil {
 		return fsm.Result{}, err
 	}
@@ -48,9 +48,9 @@ func (ks *Keys) CreateWallet(
 	return ks.plane.Write(ctx, c, id, []any{n, spec, w.ImportKey, sha256.Sum256(w.Bytes)}, cmd)
 }
 
-// admitsChain refuses a chain that needs a higher feature level, and names that level. fsm cannot name it, because fsm must
+// checkChainLevel refuses a chain that needs a higher feature level, and names that level. fsm cannot name it, because fsm must
 // answer like the releases that do not know the chain. The level that any wallet needs is checked with the command.
-func (ks *Keys) admitsChain(f fsm.Family) error {
+func (ks *Keys) checkChainLevel(f fsm.Family) error {
 	if s := ks.plane.State(); !slices.Contains(fsm.Families(s.FeatureLevel()), f) {
 		return control.Refusal(s.Requires(f.Level(), "a wallet for "+string(f)))
 	}

@@ -90,7 +90,7 @@ func (h *half) take(b []byte) (n int, again time.Time, changed <-chan struct{}, 
 		return 0, again, nil, os.ErrDeadlineExceeded
 	case open && h.broken:
 		return 0, again, nil, errReset
-	case len(h.segments) > 0 && !h.net.fits(h.link, h.segments[0]):
+	case len(h.segments) > 0 && !h.net.fitsMTU(h.link, h.segments[0]):
 		return 0, h.deadline, h.changed, nil
 	case open && len(h.segments) > 0 && !now.Before(h.net.arrival(h.segments[0])):
 		return h.pop(b), again, nil, nil

@@ -25,15 +25,15 @@ func (l link) back() link { return link{l.to, l.from} }
 
 // line holds the latency, loss and bandwidth of a link. Network.mu guards it.
 type line struct {
-	distance time.Duration // see LayOut
-	delay    time.Duration // see Delay
-	loss     float64
-	random   *rand.Rand
-	bits     int64     // per second; zero is unlimited
-	queue    []*packet // packets that wait for bandwidth, sorted by turn; the first is being sent
-	turn     int64     // the turn of the packet that left the queue last
-	mtu      int       // see DropOver; zero is unlimited
-	noDials  bool      // see DropDials
+	distance      time.Duration // see LayOut
+	delay         time.Duration // see Delay
+	loss          float64
+	random        *rand.Rand
+	bitsPerSecond int64     // zero is unlimited
+	queue         []*packet // packets that wait for bandwidth, sorted by turn; the first is being sent
+	turn          int64     // the turn of the packet that left the queue last
+	mtu           int       // see DropOver; zero is unlimited
+	noDials       bool      // see DropDials
 }
 
 // packet is a part of the data that a connection has sent. Network.mu guards its times, which only ever move forward.
@@ -51,20 +51,20 @@ func (n *Network) Delay(from, to string, d time.Duration) {
 // Lose makes one direction lose a share of its packets, from 0 to below 1. The seed chooses the packets. As with TCP, a lost packet arrives
 // late and holds up the rest of its connection. It is sent again after a round trip and 200 ms, and that wait doubles with each further
 // loss. There is no congestion window, so loss costs less throughput than on a real link.
-func (n *Network) Lose(from, to string, share float64, by uint64) {
+func (n *Network) Lose(from, to string, share float64, randomSeed uint64) {
 	if share < 0 || share >= 1 {
 		panic(fmt.Sprintf("clustertest: a loss of %v; use Cut for a link that loses everything", share))
 	}
 	n.change(func() {
 		l := n.line(link{from, to})
-		l.loss, l.random = share, seed.Stream(by, from+" to "+to)
+		l.loss, l.random = share, seed.Stream(randomSeed, from+" to "+to)
 	})
 }
 
 // Limit sets the bandwidth of one direction, which its busy connections share equally. Zero removes the limit. What was sent before is
 // not affected.
 func (n *Network) Limit(from, to string, bitsPerSecond int64) {
-	n.change(func() { n.line(link{from, to}).bits = bitsPerSecond })
+	n.change(func() { n.line(link{from, to}).bitsPerSecond = bitsPerSecond })
 }
 
 // DropOver makes one direction drop packets of more than mtu bytes, until Heal. As with TCP, such a packet holds up the rest of its
@@ -78,7 +78,7 @@ func (n *Network) DropDials(from, to string) {
 	n.change(func() { n.line(link{from, to}).noDials = true })
 }
 
-func (n *Network) fits(l link, p *packet) bool {
+func (n *Network) fitsMTU(l link, p *packet) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	mtu := n.line(l).mtu
@@ -92,7 +92,7 @@ func (n *Network) line(l link) *line {
 	return n.lines[l]
 }
 
-func (n *Network) oneWay(l link) time.Duration {
+func (n *Network) oneWayDelay(l link) time.Duration {
 	if l.from == l.to {
 		return 0
 	}
@@ -102,28 +102,29 @@ func (n *Network) oneWay(l link) time.Duration {
 func (n *Network) latency(l link) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.oneWay(l)
+	return n.oneWayDelay(l)
 }
 
-// handshake returns how long a dial takes.
-func (n *Network) handshake(l link) time.Duration {
+// handshakeTime returns how long a dial takes.
+func (n *Network) handshakeTime(l link) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.oneWay(l) + n.line(l).retransmit(synRetransmit) + n.oneWay(l.back()) + n.line(l.back()).retransmit(synRetransmit)
+	return n.oneWayDelay(l) + n.line(l).retransmitDelay(synRetransmit) + n.oneWayDelay(l.back()) +
+		n.line(l.back()).retransmitDelay(synRetransmit)
 }
 
 // send takes ownership of data, and returns it as packets. turn points to the connection's position in the fair queue; see enqueue.
 func (n *Network) send(l link, data []byte, turn *int64) []*packet {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	now, way, line := time.Now(), n.oneWay(l), n.line(l)
-	if line.loss == 0 && line.bits == 0 {
+	now, way, line := time.Now(), n.oneWayDelay(l), n.line(l)
+	if line.loss == 0 && line.bitsPerSecond == 0 {
 		return []*packet{{data: data, arrives: now.Add(way)}}
 	}
 	var packets []*packet
 	for part := range slices.Chunk(data, packetBytes) {
-		p := &packet{data: part, sent: now, arrives: now.Add(way + line.retransmit(way+n.oneWay(l.back())+minRetransmit))}
-		if line.bits > 0 {
+		p := &packet{data: part, sent: now, arrives: now.Add(way + line.retransmitDelay(way+n.oneWayDelay(l.back())+minRetransmit))}
+		if line.bitsPerSecond > 0 {
 			line.enqueue(p, now, turn)
 		}
 		packets = append(packets, p)
@@ -137,8 +138,8 @@ func (n *Network) arrival(p *packet) time.Time {
 	return p.arrives
 }
 
-// retransmit returns how much later a packet arrives because it was lost.
-func (l *line) retransmit(gap time.Duration) (late time.Duration) {
+// retransmitDelay returns how much later a packet arrives because it was lost.
+func (l *line) retransmitDelay(gap time.Duration) (late time.Duration) {
 	for l.loss > 0 && l.random.Float64() < l.loss {
 		late, gap = late+gap, min(2*gap, maxRetransmitGap)
 	}
@@ -158,7 +159,7 @@ func (l *line) enqueue(p *packet, now time.Time, turn *int64) {
 	*turn = max(*turn, serving) + int64(len(p.data))
 	p.turn = *turn
 
-	takes := time.Duration(len(p.data)) * 8 * time.Second / time.Duration(l.bits)
+	takes := time.Duration(len(p.data)) * 8 * time.Second / time.Duration(l.bitsPerSecond)
 	i := len(l.queue)
 	for ; i > 0 && l.queue[i-1].turn > p.turn; i-- {
 		l.queue[i-1].postpone(takes)

@@ -202,7 +202,7 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if takes := h.net.handshake(link{h.name, l.host.name}); takes > 0 {
+	if takes := h.net.handshakeTime(link{h.name, l.host.name}); takes > 0 {
 		select {
 		case <-time.After(takes):
 		case <-ctx.Done():

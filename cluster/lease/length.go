@@ -45,8 +45,8 @@ func (t *Table) inheritLong() {
 	t.longUntil = max(t.longUntil, t.sinceElection()[Serving])
 }
 
-// length returns the duration of the serving leases that are granted now.
-func (t *Table) length() time.Duration {
+// grantLength returns the duration of the serving leases that are granted now.
+func (t *Table) grantLength() time.Duration {
 	state := t.lengths.State()
 	if state == Unrecorded && t.lengths.Agreed != nil && t.lengths.Agreed() {
 		state = Long
@@ -54,8 +54,8 @@ func (t *Table) length() time.Duration {
 	return t.cfg.Of(state)
 }
 
-// onlyShort returns the value for Grant.OnlyShort.
-func (t *Table) onlyShort(now time.Duration) bool {
+// hasOnlyShortLeases returns the value for Grant.OnlyShort.
+func (t *Table) hasOnlyShortLeases(now time.Duration) bool {
 	return t.lengths.State() == Unrecorded && t.lengths.Agreed == nil && now > t.longUntil
 }
 

@@ -384,7 +384,7 @@ func (t *Table) grant(r Renew, b *boot, now time.Duration, floor uint64) Grant {
 	if len(b.sent) > maxEchoes {
 		b.sent = slices.Delete(b.sent, 0, len(b.sent)-maxEchoes)
 	}
-	g := Grant{Boot: r.Boot, Seq: r.Seq, Term: t.term, GrantSeq: t.seq, Floor: floor, OnlyShort: t.onlyShort(now)}
+	g := Grant{Boot: r.Boot, Seq: r.Seq, Term: t.term, GrantSeq: t.seq, Floor: floor, OnlyShort: t.hasOnlyShortLeases(now)}
 	if g.Withheld = t.withheld(r.Node); g.Withheld {
 		return g
 	}
@@ -395,7 +395,7 @@ func (t *Table) grant(r Renew, b *boot, now time.Duration, floor uint64) Grant {
 		return g
 	}
 	g.Disputed = !ok && slices.ContainsFunc(t.voters, func(v string) bool { s := t.nodes[v]; return s != nil && s.disagrees })
-	length := t.length()
+	length := t.grantLength()
 	if !ok || b.lags(floor, now, length/8) {
 		return g
 	}

@@ -17,7 +17,7 @@ func derivedBy(t *testing.T, token hsm.Token, label string) []byte {
 	return derived
 }
 
-func seedIs(t *testing.T, token hsm.Token, want bool) {
+func wantSeedOriginal(t *testing.T, token hsm.Token, want bool) {
 	t.Helper()
 	if original, err := token.SeedIsOriginal(); err != nil || original != want {
 		t.Errorf("the seed is original: %v, %v; want %v", original, err, want)
@@ -44,7 +44,7 @@ func testSeed(t *testing.T, open Factory) {
 		}
 		callers.Wait()
 		is(t, "making it again", token.MakeSeed(!original), nil)
-		seedIs(t, token, original)
+		wantSeedOriginal(t, token, original)
 		derived := derivedBy(t, token, "a")
 		for _, one := range seen {
 			if !bytes.Equal(one, derived) {
@@ -77,7 +77,7 @@ func RunSeed(t *testing.T, open func() (hsm.Token, error)) {
 			t.Fatalf("opening before step %d: %v", i, err)
 		}
 		is(t, "the step", step(token), nil)
-		seedIs(t, token, true)
+		wantSeedOriginal(t, token, true)
 		if got := derivedBy(t, token, "a"); want == nil {
 			want = got
 		} else if !bytes.Equal(got, want) {

@@ -30,7 +30,7 @@ func (k *PrivateKey) Derive(chainCode [Size]byte, path []uint32) (*PrivateKey, [
 	child := new(PrivateKey)
 	child.d.Set(&k.d)
 	for _, index := range path {
-		if !child.descend(&chainCode, index) {
+		if !child.deriveChildInPlace(&chainCode, index) {
 			child.Wipe()
 			return nil, [Size]byte{}, ErrChild
 		}
@@ -38,8 +38,8 @@ func (k *PrivateKey) Derive(chainCode [Size]byte, path []uint32) (*PrivateKey, [
 	return child, chainCode, nil
 }
 
-// descend replaces k and its chain code with the key and chain code of a child. This is CKDpriv of BIP-32.
-func (k *PrivateKey) descend(chainCode *[Size]byte, index uint32) (valid bool) {
+// deriveChildInPlace replaces k and its chain code with the key and chain code of a child. This is CKDpriv of BIP-32.
+func (k *PrivateKey) deriveChildInPlace(chainCode *[Size]byte, index uint32) (valid bool) {
 	mac := hmac.New(sha512.New, chainCode[:])
 	if index >= Hardened {
 		secret := k.d.Bytes()

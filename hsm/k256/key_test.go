@@ -22,7 +22,7 @@ func nearOrder(offset int64) []byte {
 
 func small(x int64) []byte { return big.NewInt(x).FillBytes(make([]byte, k256.Size)) }
 
-func compare(t *testing.T, scalar, digest []byte) {
+func checkAgainstDecred(t *testing.T, scalar, digest []byte) {
 	t.Helper()
 	key, err := k256.NewPrivateKey(scalar)
 	if err != nil {
@@ -46,12 +46,12 @@ func TestSameBytesAsDecred(t *testing.T) {
 	ones := bytes.Repeat([]byte{0xff}, k256.Size)
 	for _, scalar := range [][]byte{small(1), small(2), small(15), small(16), nearOrder(-2), nearOrder(-1)} {
 		for _, digest := range [][]byte{small(0), small(1), nearOrder(-1), nearOrder(0), nearOrder(1), ones} {
-			compare(t, scalar, digest)
+			checkAgainstDecred(t, scalar, digest)
 		}
 	}
 	for i := range 1000 { // enough for values of r and s that begin with a zero byte
 		scalar, digest := sha256.Sum256(fmt.Append(nil, "key ", i)), sha256.Sum256(fmt.Append(nil, "message ", i))
-		compare(t, scalar[:], digest[:])
+		checkAgainstDecred(t, scalar[:], digest[:])
 	}
 }
 

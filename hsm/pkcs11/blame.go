@@ -61,7 +61,7 @@ func (c *workingCopy) judgeGCM(w p11.SessionHandle, err error, again func() erro
 	if speaksOf(err, "C_Decrypt") && dataCodes[codeOf(err)] {
 		return hsm.ErrVerify
 	}
-	return judge(err, func() error { return c.link.gcmWorks(w, c.object, 0, 0) }, again)
+	return judge(err, func() error { return c.link.tryGCMRoundTrip(w, c.object, 0, 0) }, again)
 }
 
 // judgeOAEP trusts no code: a device may have one for each way in which a padding can be wrong, and what follows from a code takes time. Every

@@ -26,9 +26,10 @@ func exchangeKeyOf(found map[string]p11.ObjectHandle) exchangeKey {
 	return exchangeKey{secret: found["exchange"], public: found["exchange, public"]}
 }
 
-// derived computes the private key from the seed, by the counter-mode KDF of SP 800-108 with the number of the candidate as its context.
-// One candidate in 2^32 is not a valid scalar, and then the next is used. Changing the input would change the keys of existing nodes.
-func (e exchangeKey) derived(m *module, w p11.SessionHandle) (*ecdh.PrivateKey, error) {
+// derivePrivateKey computes the private key from the seed, by the counter-mode KDF of SP 800-108 with the number of the candidate as its
+// context. One candidate in 2^32 is not a valid scalar, and then the next is used. Changing the input would change the keys of existing
+// nodes.
+func (e exchangeKey) derivePrivateKey(m *module, w p11.SessionHandle) (*ecdh.PrivateKey, error) {
 	for candidate := range 4 {
 		input := fmt.Appendf(nil, "\x00\x00\x00\x01conclave/v1/exchange-key\x00%d\x00\x00\x01\x00", candidate)
 		scalar, err := m.hmac(w, p11.CKM_SHA256_HMAC, e.secret, input, macSize)
@@ -46,7 +47,7 @@ func (e exchangeKey) derived(m *module, w p11.SessionHandle) (*ecdh.PrivateKey, 
 
 func (e exchangeKey) publicKey(m *module, w p11.SessionHandle) (*ecdh.PublicKey, error) {
 	if e.seed {
-		key, err := e.derived(m, w)
+		key, err := e.derivePrivateKey(m, w)
 		if err != nil {
 			return nil, err
 		}
@@ -63,15 +64,15 @@ func (e exchangeKey) agree(m *module, w p11.SessionHandle, remote *ecdh.PublicKe
 	if !e.seed {
 		return m.derive(w, e.secret, remote.Bytes())
 	}
-	key, err := e.derived(m, w)
+	key, err := e.derivePrivateKey(m, w)
 	if err != nil {
 		return nil, err
 	}
 	return key.ECDH(remote)
 }
 
-// works checks that the key is protected, and that it agrees with Go on a secret.
-func (e exchangeKey) works(m *module, w p11.SessionHandle) error {
+// selfTest checks that the key is protected, and that it agrees with Go on a secret.
+func (e exchangeKey) selfTest(m *module, w p11.SessionHandle) error {
 	if err := m.isRestricted(w, e.secret); err != nil {
 		return err
 	}

@@ -82,7 +82,7 @@ func (t *Token) Export(ctx context.Context, k hsm.WrappedKey, to hsm.Recipient) 
 	var wrapped []byte
 	err = s.link.administrative(func(w p11.SessionHandle) error { // closing the session destroys the temporary objects on every path
 		return s.link.withRoom(w, func(w p11.SessionHandle) (err error) {
-			wrapped, err = s.wrapOut(w, a, k.Blob, outward{to.RSA(), hash, to.Form().Direct()})
+			wrapped, err = s.wrapOut(w, a, k.Blob, exportWrapping{to.RSA(), hash, to.Form().Direct()})
 			return err
 		})
 	})
@@ -114,15 +114,15 @@ func (s *session) exportHash(a *algorithm, to hsm.Recipient) (hash oaepHash, err
 	return hash, nil
 }
 
-// outward describes how an exported key is wrapped.
-type outward struct {
+// exportWrapping describes how an exported key is wrapped.
+type exportWrapping struct {
 	public *rsa.PublicKey
 	oaep   oaepHash
 	direct bool // OAEP encrypts the key itself, without a temporary AES key
 }
 
 // wrapOut unwraps the key in blob, which is under wrap-export, and wraps it to the recipient.
-func (s *session) wrapOut(w p11.SessionHandle, a *algorithm, blob []byte, to outward) (wrapped []byte, err error) {
+func (s *session) wrapOut(w p11.SessionHandle, a *algorithm, blob []byte, to exportWrapping) (wrapped []byte, err error) {
 	m, pad := s.token.module, s.link.pad
 	var object, recipient, kek p11.ObjectHandle
 	defer func() { err = errors.Join(err, m.destroyTransit(w, object, recipient, kek)) }()

@@ -505,7 +505,7 @@ func (t *Token) ExchangeKeyOfSeed(seed []byte) (scalar []byte, err error) {
 		if err != nil {
 			return err
 		}
-		key, err := exchangeKey{seed: true, secret: o}.derived(t.module, w)
+		key, err := exchangeKey{seed: true, secret: o}.derivePrivateKey(t.module, w)
 		if err == nil {
 			scalar = key.Bytes()
 		}

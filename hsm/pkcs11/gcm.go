@@ -77,8 +77,8 @@ func (l *link) decrypt(w p11.SessionHandle, key p11.ObjectHandle, sealed, aad []
 	return plaintext, err
 }
 
-// gcmWorks checks that the device can encrypt and decrypt a message with the given sizes of plaintext and associated data.
-func (l *link) gcmWorks(w p11.SessionHandle, key p11.ObjectHandle, plaintext, aad int) error {
+// tryGCMRoundTrip checks that the device can encrypt and decrypt a message with the given sizes of plaintext and associated data.
+func (l *link) tryGCMRoundTrip(w p11.SessionHandle, key p11.ObjectHandle, plaintext, aad int) error {
 	zeros := make([]byte, max(plaintext, aad))
 	sealed, err := l.encrypt(w, key, zeros[:plaintext], zeros[:aad], tagSize)
 	if err == nil {
@@ -87,8 +87,8 @@ func (l *link) gcmWorks(w p11.SessionHandle, key p11.ObjectHandle, plaintext, aa
 	return err
 }
 
-// gcmRule states the device's limits for an error message.
-func (t *Token) gcmRule() string {
+// describeGCMLimits states the device's limits for an error message.
+func (t *Token) describeGCMLimits() string {
 	return fmt.Sprintf("CKM_AES_GCM on %s accepts at most %d bytes, including up to %d bytes of context",
 		t.info.Model, t.info.GCM.Limit, t.info.GCM.AADLimit)
 }

@@ -95,15 +95,15 @@ func (t *Token) NewImportKey(ctx context.Context, form hsm.Form) (hsm.ImportKey,
 	return k, nil
 }
 
-// onlyUnwraps returns the template that an import key imposes on the temporary AES key. An AES key that could decrypt, or be read, would
-// reveal the imported material.
-func onlyUnwraps() template {
+// unwrapOnlyTemplate returns the template that an import key imposes on the temporary AES key. An AES key that could decrypt, or be read,
+// would reveal the imported material.
+func unwrapOnlyTemplate() template {
 	return template{attr(p11.CKA_SENSITIVE, true), attr(p11.CKA_EXTRACTABLE, false)}.with(usage(p11.CKA_UNWRAP)...)
 }
 
 // newOneTimePair generates an import key.
 func (l *link) newOneTimePair(w p11.SessionHandle, bits int) (*importPair, error) {
-	restrict, release := nested(p11.CKA_UNWRAP_TEMPLATE, onlyUnwraps())
+	restrict, release := nested(p11.CKA_UNWRAP_TEMPLATE, unwrapOnlyTemplate())
 	defer release()
 	return l.newImportPair(w, bits, template{attr(p11.CKA_COPYABLE, false), mechanisms(p11.CKM_RSA_PKCS_OAEP), restrict})
 }
@@ -148,16 +148,16 @@ func (k *importKey) Import(ctx context.Context, b hsm.Binding, wrapped []byte) (
 	if err := hsm.Imports(s.token, b.Algorithm); err != nil {
 		return hsm.WrappedKey{}, err
 	}
-	out, err := k.take(ctx, b, wrapped)
+	out, err := k.wrapUnderMaster(ctx, b, wrapped)
 	if err != nil {
 		return hsm.WrappedKey{}, s.link.fault(err)
 	}
 	return out, nil
 }
 
-// take wraps the imported material under the master, and then unwraps the result as every node will. For a key pair, that proves that the
-// private key matches the public key.
-func (k *importKey) take(ctx context.Context, b hsm.Binding, imported []byte) (out hsm.WrappedKey, err error) {
+// wrapUnderMaster wraps the imported material under the master, and then unwraps the result as every node will. For a key pair, that proves
+// that the private key matches the public key.
+func (k *importKey) wrapUnderMaster(ctx context.Context, b hsm.Binding, imported []byte) (out hsm.WrappedKey, err error) {
 	s := k.session
 	a, err := lookup(b.Algorithm)
 	if err != nil {
@@ -177,17 +177,17 @@ func (k *importKey) take(ctx context.Context, b hsm.Binding, imported []byte) (o
 		return s.link.withImported(w, k.pair, a, wrapped, func(o p11.ObjectHandle) error { return s.wrapImported(w, a, o, &out) })
 	})
 	if err != nil {
-		return out, k.blame(a, err)
+		return out, k.explainRefusal(a, err)
 	}
 	if err := out.Validate(); err != nil {
-		return out, k.blame(a, err)
+		return out, k.explainRefusal(a, err)
 	}
 	if out.MAC, err = s.mac(ctx, hsm.BindingMessage(out.Binding, out.Blob)); err != nil {
 		return out, fmt.Errorf("binding a key: %w", err)
 	}
 	r, err := s.unwrapKey(ctx, a, out)
 	if errors.Is(err, hsm.ErrWrappedKey) {
-		return out, k.blame(a, err)
+		return out, k.explainRefusal(a, err)
 	} else if err != nil {
 		return out, err
 	}
@@ -195,8 +195,9 @@ func (k *importKey) take(ctx context.Context, b hsm.Binding, imported []byte) (o
 	return out, cmp.Or(s.checkMaster(ctx, false), s.checkMaster(ctx, true)) // a secret's alias depends on the other wrap key
 }
 
-// blame turns every refusal by the device into the same error, because the device's codes do not tell a damaged wrapping from a wrong key.
-func (k *importKey) blame(a *algorithm, err error) error {
+// explainRefusal turns every refusal by the device into the same error, because the device's codes do not tell a damaged wrapping from a
+// wrong key.
+func (k *importKey) explainRefusal(a *algorithm, err error) error {
 	if isTransient(err) || errors.Is(err, ErrModule) {
 		return err
 	}

@@ -28,7 +28,7 @@ func (m *module) firstLogin(opt Options, s *starting, slot slotOf, session p11.S
 		if err := s.proceed(); err != nil { // checked this late because Attempts may have waited for another process
 			return NotChecked, err
 		}
-		return m.judgedLogin(slot, session, user, pin)
+		return m.loginWithVerdict(slot, session, user, pin)
 	}
 	if opt.Attempts != nil {
 		return opt.Attempts.Try(tokenName(slot.token), login)
@@ -37,8 +37,8 @@ func (m *module) firstLogin(opt Options, s *starting, slot slotOf, session p11.S
 	return err
 }
 
-// judgedLogin logs in, and returns what the outcome means for the device's count of wrong PINs. It is the only caller of C_Login.
-func (m *module) judgedLogin(slot slotOf, session p11.SessionHandle, user uint, pin []byte) (Verdict, error) {
+// loginWithVerdict logs in, and returns what the outcome means for the device's count of wrong PINs. It is the only caller of C_Login.
+func (m *module) loginWithVerdict(slot slotOf, session p11.SessionHandle, user uint, pin []byte) (Verdict, error) {
 	err := m.login(session, user, pin)
 	if err == nil {
 		return Accepted, nil
@@ -69,7 +69,7 @@ func (t *Token) loginAgain(slot slotOf, session p11.SessionHandle, pin []byte) e
 	if t.pinRefused.Load() {
 		return errPINChanged
 	}
-	verdict, err := t.module.judgedLogin(slot, session, p11.CKU_USER, pin)
+	verdict, err := t.module.loginWithVerdict(slot, session, p11.CKU_USER, pin)
 	if verdict == Refused {
 		t.noteRefusal(slot.token)
 	}

@@ -87,11 +87,11 @@ func (t *Token) makeNodeKeys(w p11.SessionHandle) error {
 		return fmt.Errorf("%w: the token with serial %s holds keys of a node", hsm.ErrTokenExists, t.info.Serial)
 	}
 	k := &keyMaker{link: t.link.Load(), session: w, stored: true}
-	if _, _, err = k.identityKey(); err == nil {
-		_, err = k.exchangeKey()
+	if _, _, err = k.makeIdentityKey(); err == nil {
+		_, err = k.makeExchangeKey()
 	}
 	if err == nil {
-		_, err = k.storageKey(firstEpoch)
+		_, err = k.makeStorageKey(firstEpoch)
 	}
 	if err != nil {
 		k.discard()

@@ -118,7 +118,7 @@ func Create(opt Options, pin []byte) (*Token, error) {
 		if err := t.probe(context.Background(), t.link.Load()); err != nil { // the caller has no context for the start of a process
 			return err
 		}
-		if err := t.holdsCAKey(); err != nil {
+		if err := t.checkCAKeyAlgorithm(); err != nil {
 			return t.refused(fmt.Errorf("%w; %s", err, SealInstead))
 		}
 		if err := t.starting.proceed(); err != nil {

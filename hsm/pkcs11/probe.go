@@ -159,7 +159,7 @@ func (s *session) probeOnce(ctx context.Context, id hsm.Algorithm) hsm.Capabilit
 // probeKey makes the key that an algorithm is tried with.
 func (s *session) probeKey(ctx context.Context, a *algorithm) (hsm.WrappedKey, error) {
 	if a.id.Family() == hsm.FamilyCipher && !s.token.info.GCM.Fits(minGCMLimit, 0) {
-		return hsm.WrappedKey{}, fmt.Errorf("%s; AES keys need %d bytes", s.token.gcmRule(), minGCMLimit)
+		return hsm.WrappedKey{}, fmt.Errorf("%s; AES keys need %d bytes", s.token.describeGCMLimits(), minGCMLimit)
 	}
 	if s.generates(a) {
 		return s.generate(ctx, a, s.probeBinding(a.id))

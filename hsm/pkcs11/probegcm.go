@@ -47,10 +47,10 @@ func (l *link) learnGCM(w p11.SessionHandle) (err error) {
 	if err := g.findRule(); err != nil {
 		return err
 	}
-	if err := g.decrypts(nonceSize); err != nil {
+	if err := g.checkDecryption(nonceSize); err != nil {
 		return fmt.Errorf("CKM_AES_GCM does not decrypt with a 12-byte IV: %w", err)
 	}
-	if l.noLongNonce = g.decrypts(hsm.LongNonceSize); isTransient(l.noLongNonce) {
+	if l.noLongNonce = g.checkDecryption(hsm.LongNonceSize); isTransient(l.noLongNonce) {
 		return l.noLongNonce
 	}
 	if t.capabilities == nil {
@@ -66,7 +66,7 @@ func (l *link) learnGCM(w p11.SessionHandle) (err error) {
 func (g gcmTrial) findRule() error {
 	var refusals faults
 	for _, g.iv = range ivRules {
-		err := g.administrative(g.encrypts)
+		err := g.administrative(g.checkEncryption)
 		if err == nil || isTransient(err) {
 			return err
 		}
@@ -76,8 +76,8 @@ func (g gcmTrial) findRule() error {
 	return fmt.Errorf("CKM_AES_GCM works with no known kind of IV: %w", refusals)
 }
 
-// expected is Go's encryption of probeMessage under the given nonce.
-func (g gcmTrial) expected(nonce []byte) (sealed []byte, err error) {
+// expectedCiphertext is Go's encryption of probeMessage under the given nonce.
+func (g gcmTrial) expectedCiphertext(nonce []byte) (sealed []byte, err error) {
 	fips140.WithoutEnforcement(func() { // a known-answer test has to choose its nonce
 		var aead cipher.AEAD
 		if aead, err = cipher.NewGCMWithNonceSize(g.block, len(nonce)); err == nil {
@@ -87,15 +87,15 @@ func (g gcmTrial) expected(nonce []byte) (sealed []byte, err error) {
 	return sealed, err
 }
 
-// encrypts checks that two encryptions under the link's rule agree with Go, and differ from each other.
-func (g gcmTrial) encrypts(w p11.SessionHandle) error {
+// checkEncryption checks that two encryptions under the link's rule agree with Go, and differ from each other.
+func (g gcmTrial) checkEncryption(w p11.SessionHandle) error {
 	var last []byte
 	for range 2 {
 		got, err := g.encrypt(w, g.key, []byte(probeMessage), []byte(probeMessage), tagSize)
 		if err != nil {
 			return err
 		}
-		want, err := g.expected(got[:g.iv.size])
+		want, err := g.expectedCiphertext(got[:g.iv.size])
 		switch {
 		case err != nil:
 			return err
@@ -109,9 +109,9 @@ func (g gcmTrial) encrypts(w p11.SessionHandle) error {
 	return nil
 }
 
-// decrypts checks that the device opens Go's ciphertext with a nonce of the given size, and refuses it with a changed tag.
-func (g gcmTrial) decrypts(nonce int) error {
-	sealed, err := g.expected([]byte(probeMessage)[:nonce])
+// checkDecryption checks that the device opens Go's ciphertext with a nonce of the given size, and refuses it with a changed tag.
+func (g gcmTrial) checkDecryption(nonce int) error {
+	sealed, err := g.expectedCiphertext([]byte(probeMessage)[:nonce])
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (g gcmTrial) decrypts(nonce int) error {
 func (g gcmTrial) measure() (hsm.GCM, error) {
 	try := func(plaintext, aad int) (err error) {
 		for range 2 { // a single failure may be transient
-			if err = g.administrative(func(w p11.SessionHandle) error { return g.gcmWorks(w, g.key, plaintext, aad) }); err == nil {
+			if err = g.administrative(func(w p11.SessionHandle) error { return g.tryGCMRoundTrip(w, g.key, plaintext, aad) }); err == nil {
 				break
 			}
 		}

@@ -92,9 +92,9 @@ func (s *session) probeOAEP() (oaepSupport, error) {
 			in := noPair
 			if noPair == nil {
 				pair.oaep = hash
-				in = trial.in(w, pair)
+				in = trial.tryImport(w, pair)
 			}
-			found.in, found.out = append(found.in, in), append(found.out, trial.out(w, hash))
+			found.in, found.out = append(found.in, in), append(found.out, trial.tryExport(w, hash))
 		}
 		all := slices.Concat(found.in, found.out)
 		if i := slices.IndexFunc(all, isTransient); i >= 0 {
@@ -139,8 +139,8 @@ func (s *session) newOAEPTrial() (t oaepTrial, err error) {
 
 var errOtherKey = errors.New("the result is another key")
 
-// in checks that the device imports the secret, and that it refuses to unwrap the temporary AES key into a readable object.
-func (t oaepTrial) in(w p11.SessionHandle, pair *importPair) error {
+// tryImport checks that the device imports the secret, and that it refuses to unwrap the temporary AES key into a readable object.
+func (t oaepTrial) tryImport(w p11.SessionHandle, pair *importPair) error {
 	wrap := keywrap.WrapRSA
 	if pair.oaep.form == hsm.FormRSASHA1 {
 		wrap = keywrap.WrapRSASHA1
@@ -170,9 +170,9 @@ func (t oaepTrial) in(w p11.SessionHandle, pair *importPair) error {
 	return nil
 }
 
-// out checks that the device exports the secret in a form that Go can unwrap.
-func (t oaepTrial) out(w p11.SessionHandle, hash oaepHash) error {
-	wrapped, err := t.wrapOut(w, t.algorithm, t.blob, outward{public: &t.recipient.PublicKey, oaep: hash})
+// tryExport checks that the device exports the secret in a form that Go can unwrap.
+func (t oaepTrial) tryExport(w p11.SessionHandle, hash oaepHash) error {
+	wrapped, err := t.wrapOut(w, t.algorithm, t.blob, exportWrapping{public: &t.recipient.PublicKey, oaep: hash})
 	if err != nil {
 		return err
 	}

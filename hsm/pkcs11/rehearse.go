@@ -49,7 +49,7 @@ func (t *Token) Rehearse(ctx context.Context, persistent bool) (Findings, error)
 			{"storage key", k.rehearseStorage},
 			{"seed", k.rehearseSeed},
 			{"unsealing", func() error { return k.rehearseRecord(persistent) }},
-			{"cluster CA key", t.holdsCAKey},
+			{"cluster CA key", t.checkCAKeyAlgorithm},
 			{"master rotation", func() error { return l.rehearseRotation(ctx) }},
 		}
 		for _, step := range steps {
@@ -70,8 +70,8 @@ func (t *Token) Rehearse(ctx context.Context, persistent bool) (Findings, error)
 	return f, l.fault(err)
 }
 
-// holdsCAKey checks that the device supports the algorithm of the CA key, which signs the certificates of nodes and clients.
-func (t *Token) holdsCAKey() error {
+// checkCAKeyAlgorithm checks that the device supports the algorithm of the CA key, which signs the certificates of nodes and clients.
+func (t *Token) checkCAKeyAlgorithm() error {
 	for _, c := range t.capabilities {
 		if c.Algorithm == hsm.ECDSAP256 && !c.Usable() {
 			return fmt.Errorf("the device cannot hold the cluster's CA key (%s): %s", c.Algorithm, c.Missing)
@@ -85,7 +85,7 @@ func (k *keyMaker) rehearseIdentity() error {
 	if err != nil {
 		return err
 	}
-	public, private, err := k.identityKey()
+	public, private, err := k.makeIdentityKey()
 	if err != nil {
 		return err
 	}
@@ -104,18 +104,18 @@ func (k *keyMaker) rehearseIdentity() error {
 func (k *keyMaker) rehearseExchange(f *Findings) (err error) {
 	e := k.exchange
 	if k.token.exchange == nil {
-		if e, err = k.exchangeKey(); err != nil {
+		if e, err = k.makeExchangeKey(); err != nil {
 			return err
 		}
 	}
 	if e.seed {
 		f.ExchangeKey = "software"
 	}
-	return e.works(k.token.module, k.session)
+	return e.selfTest(k.token.module, k.session)
 }
 
 func (k *keyMaker) rehearseStorage() error {
-	kek, err := k.storageKey(firstEpoch)
+	kek, err := k.makeStorageKey(firstEpoch)
 	if err == nil {
 		err = k.token.module.isRestricted(k.session, kek)
 	}

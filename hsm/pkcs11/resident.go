@@ -34,8 +34,8 @@ type residents struct {
 	warned atomic.Bool
 }
 
-// pinned runs f while r.object is valid.
-func (r *resident) pinned(f func() error) error {
+// whilePinned runs f while r.object is valid.
+func (r *resident) whilePinned(f func() error) error {
 	all := &r.session.link.residents
 	r.used.Store(all.clock.Add(1))
 	r.mu.RLock()
@@ -60,7 +60,7 @@ func (r *resident) pinned(f func() error) error {
 // with runs f on a worker session while r.object is valid. The object is not pinned while the caller waits for a session.
 func (r *resident) with(ctx context.Context, f func(p11.SessionHandle) error) error {
 	return r.session.link.pool.with(ctx, func(w p11.SessionHandle) error {
-		return r.pinned(func() error { return f(w) })
+		return r.whilePinned(func() error { return f(w) })
 	})
 }
 

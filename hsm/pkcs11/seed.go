@@ -32,7 +32,7 @@ func (t *Token) MakeSeed(original bool) error {
 		if _, err := t.module.findSeed(w); !errors.Is(err, hsm.ErrNoSeed) {
 			return err
 		}
-		_, err := (&keyMaker{link: l, session: w, stored: true}).seed(original)
+		_, err := (&keyMaker{link: l, session: w, stored: true}).makeSeedKey(original)
 		return err
 	})
 }
@@ -86,14 +86,14 @@ func (m *module) findSeed(w p11.SessionHandle) (p11.ObjectHandle, error) {
 	return found[0], m.isRestricted(w, found[0])
 }
 
-// seed generates the seed. If the device cannot generate HMAC keys, the seed is imported in the same way as the master's bind key.
-func (k *keyMaker) seed(original bool) (p11.ObjectHandle, error) {
+// makeSeedKey generates the seed. If the device cannot generate HMAC keys, the seed is imported in the same way as the master's bind key.
+func (k *keyMaker) makeSeedKey(original bool) (p11.ObjectHandle, error) {
 	id := seedAdded
 	if original {
 		id = seedOriginal
 	}
 	more := usage(p11.CKA_SIGN).with(attr(p11.CKA_ID, id))
-	o, err := k.secret(labelSeed, p11.CKK_GENERIC_SECRET, p11.CKM_GENERIC_SECRET_KEY_GEN, p11.CKM_SHA256_HMAC, more)
+	o, err := k.makeSecret(labelSeed, p11.CKK_GENERIC_SECRET, p11.CKM_GENERIC_SECRET_KEY_GEN, p11.CKM_SHA256_HMAC, more)
 	if codeOf(err) != p11.CKR_MECHANISM_INVALID {
 		return o, err
 	}
@@ -113,7 +113,7 @@ func (k *keyMaker) seed(original bool) (p11.ObjectHandle, error) {
 // rehearseSeed checks that the device protects a seed, keeps its CKA_ID, and derives the same bytes from it twice.
 func (k *keyMaker) rehearseSeed() error {
 	m := k.token.module
-	seed, err := k.seed(true)
+	seed, err := k.makeSeedKey(true)
 	if err != nil {
 		return err
 	}

@@ -85,7 +85,7 @@ func (s storage) BeginStorageEpoch(ctx context.Context, epoch uint32) error {
 		if err := keys.epochs().MayBegin(epoch); err != nil {
 			return err
 		}
-		_, err := (&keyMaker{link: s.token.link.Load(), session: w, stored: true}).storageKey(epoch)
+		_, err := (&keyMaker{link: s.token.link.Load(), session: w, stored: true}).makeStorageKey(epoch)
 		return err
 	})
 }
@@ -148,7 +148,7 @@ func (l *link) unwrapDataKey(w p11.SessionHandle, kek p11.ObjectHandle, epoch ui
 		return err
 	}
 	if err = open(l.iv.size); err != nil {
-		err = judge(err, func() error { return l.gcmWorks(w, kek, 0, 0) }, func() error { return open(l.iv.size) })
+		err = judge(err, func() error { return l.tryGCMRoundTrip(w, kek, 0, 0) }, func() error { return open(l.iv.size) })
 	}
 	if errors.Is(err, hsm.ErrVerify) {
 		if other := open(nonceSize + hsm.LongNonceSize - l.iv.size); other == nil || isTransient(other) {

@@ -42,7 +42,7 @@ func (s *session) unwrapBound(ctx context.Context, a *algorithm, k hsm.WrappedKe
 	// The blob is copied, so that what is unwrapped after an eviction is what was checked here.
 	kek, blob := s.kek(k.Binding.Exportable), bytes.Clone(k.Blob)
 	r := &resident{session: s, unwrap: func() (p11.ObjectHandle, error) { return s.rawUnwrap(a, kek, blob) }}
-	if err := s.judgeBlob(ctx, a, func() error { return r.pinned(func() error { return nil }) }); err != nil {
+	if err := s.judgeBlob(ctx, a, func() error { return r.whilePinned(func() error { return nil }) }); err != nil {
 		return nil, err
 	}
 	if err := s.judgeBlob(ctx, a, func() error { return s.examine(ctx, a, r, k.Binding.PublicKey) }); err != nil {

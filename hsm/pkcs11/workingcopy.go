@@ -110,7 +110,8 @@ func (c *workingCopy) Encrypt(ctx context.Context, plaintext, aad []byte) (seale
 		if err := hsm.ValidatePlaintext(plaintext, aad); err != nil || c.token.info.GCM.Fits(len(plaintext), len(aad)) {
 			return err
 		}
-		return fmt.Errorf("%w: %s; encrypt larger messages with a data key (conclave encrypt --envelope)", hsm.ErrUnsupported, c.token.gcmRule())
+		return fmt.Errorf("%w: %s; encrypt larger messages with a data key (conclave encrypt --envelope)", hsm.ErrUnsupported,
+			c.token.describeGCMLimits())
 	}
 	err = c.use(ctx, "encrypt", hsm.FamilyCipher, valid, func(w p11.SessionHandle) (err error) {
 		sealed, err = c.link.encrypt(w, c.object, plaintext, aad, tagSize)
@@ -139,7 +140,7 @@ func (c *workingCopy) decryptGCM(ctx context.Context, ciphertext, aad []byte, no
 		case size < 0 || size > hsm.MaxMessage || len(aad) > hsm.MaxAAD: // no token has made it
 			return hsm.ErrVerify
 		case !c.token.info.GCM.Fits(size, len(aad)):
-			return fmt.Errorf("%w: %s; decrypt on a node with another device", hsm.ErrDevice, c.token.gcmRule())
+			return fmt.Errorf("%w: %s; decrypt on a node with another device", hsm.ErrDevice, c.token.describeGCMLimits())
 		case nonce == hsm.LongNonceSize && c.link.noLongNonce != nil:
 			return fmt.Errorf("%w: CKM_AES_GCM on %s does not accept the 16-byte IV of this ciphertext (%v); "+
 				"decrypt on a node with another device", hsm.ErrDevice, c.token.info.Model, c.link.noLongNonce)

@@ -29,32 +29,32 @@ func (m memory) checksum() (sum uint32) {
 func memoryOf(keys ...any) memory {
 	m := make(memory, 0, len(keys))
 	for _, key := range keys {
-		m = m.with(reflect.ValueOf(key))
+		m = m.appendValue(reflect.ValueOf(key))
 	}
 	return m
 }
 
-func (m memory) with(v reflect.Value) memory {
+func (m memory) appendValue(v reflect.Value) memory {
 	switch kind := v.Kind(); {
 	case v.CanAddr() && isPlain(v.Type()):
-		return m.withBytes(v.Addr().UnsafePointer(), int(v.Type().Size()))
+		return m.appendBytes(v.Addr().UnsafePointer(), int(v.Type().Size()))
 	case kind == reflect.Pointer && !v.IsNil():
-		return m.with(v.Elem())
+		return m.appendValue(v.Elem())
 	case kind == reflect.Slice && isPlain(v.Type().Elem()):
-		return m.withBytes(v.UnsafePointer(), v.Len()*int(v.Type().Elem().Size()))
+		return m.appendBytes(v.UnsafePointer(), v.Len()*int(v.Type().Elem().Size()))
 	case kind == reflect.Slice || kind == reflect.Array:
 		for i := range v.Len() {
-			m = m.with(v.Index(i))
+			m = m.appendValue(v.Index(i))
 		}
 	case kind == reflect.Struct:
 		for i := range v.NumField() {
-			m = m.with(v.Field(i))
+			m = m.appendValue(v.Field(i))
 		}
 	}
 	return m
 }
 
-func (m memory) withBytes(start unsafe.Pointer, size int) memory {
+func (m memory) appendBytes(start unsafe.Pointer, size int) memory {
 	if size == 0 {
 		return m
 	}

@@ -18,7 +18,7 @@ var _ keyuse.Deriver = (*workingCopy)(nil)
 // EncryptDerived implements keyuse.Deriver.
 func (c *workingCopy) EncryptDerived(ctx context.Context, info, plaintext, aad []byte, convergent bool) ([]byte, error) {
 	return use(ctx, c, "encrypt", func(m *cipherKey) ([]byte, error) {
-		return m.derived(info, func(key, nonceKey []byte) ([]byte, error) {
+		return m.withDerivedKeys(info, func(key, nonceKey []byte) ([]byte, error) {
 			if convergent {
 				return encryptConvergent(key, nonceKey, plaintext, aad)
 			}
@@ -35,7 +35,7 @@ func (c *workingCopy) EncryptDerived(ctx context.Context, info, plaintext, aad [
 // DecryptDerived implements keyuse.Deriver.
 func (c *workingCopy) DecryptDerived(ctx context.Context, info, ciphertext, aad []byte) ([]byte, error) {
 	return use(ctx, c, "decrypt", func(m *cipherKey) ([]byte, error) {
-		return m.derived(info, func(key, _ []byte) ([]byte, error) {
+		return m.withDerivedKeys(info, func(key, _ []byte) ([]byte, error) {
 			aead, err := newGCM(key)
 			if err != nil {
 				return nil, err
@@ -45,8 +45,8 @@ func (c *workingCopy) DecryptDerived(ctx context.Context, info, ciphertext, aad 
 	})
 }
 
-// derived calls f with the cipher key and the nonce key of a context, and wipes both afterwards.
-func (c *cipherKey) derived(info []byte, f func(key, nonceKey []byte) ([]byte, error)) ([]byte, error) {
+// withDerivedKeys calls f with the cipher key and the nonce key of a context, and wipes both afterwards.
+func (c *cipherKey) withDerivedKeys(info []byte, f func(key, nonceKey []byte) ([]byte, error)) ([]byte, error) {
 	if len(info) == 0 || len(info) > hsm.MaxAAD {
 		return nil, fmt.Errorf("%w: the context of a derived key has 1 to %d bytes", hsm.ErrInput, hsm.MaxAAD)
 	}

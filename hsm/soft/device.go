@@ -58,8 +58,8 @@ func deviceName(text string) string {
 	return strings.TrimSpace(text[:min(len(text), maxDeviceName)])
 }
 
-// fromSecret derives 32 bytes from a device secret. The secret is uniformly random, so one HMAC is enough.
-func fromSecret(secret []byte, purpose string, input []byte) []byte {
+// deriveFromSecret derives 32 bytes from a device secret. The secret is uniformly random, so one HMAC is enough.
+func deriveFromSecret(secret []byte, purpose string, input []byte) []byte {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte("conclave/v1/keystore/" + purpose + "\x00"))
 	mac.Write(input)
@@ -80,7 +80,7 @@ func newDeviceSeal(device Device, random io.Reader) (*deviceSeal, []byte, error)
 	if len(blob) > maxDeviceBlob {
 		return nil, nil, fmt.Errorf("%w: it returned %d bytes, and the limit is %d", softfile.ErrSealingDevice, len(blob), maxDeviceBlob)
 	}
-	seal := &deviceSeal{name: deviceName(name), blob: blob, check: fromSecret(secret, "check", nil)}
+	seal := &deviceSeal{name: deviceName(name), blob: blob, check: deriveFromSecret(secret, "check", nil)}
 	returned, err := seal.unsealWith(device)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: it cannot unseal what it has just sealed: %v", softfile.ErrSealingDevice, err)
@@ -93,7 +93,7 @@ func (d *deviceSeal) unsealWith(device Device) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(secret) != keySize || !hmac.Equal(fromSecret(secret, "check", nil), d.check) {
+	if len(secret) != keySize || !hmac.Equal(deriveFromSecret(secret, "check", nil), d.check) {
 		clear(secret)
 		return nil, errors.New("the device holds a different key")
 	}

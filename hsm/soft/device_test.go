@@ -39,7 +39,7 @@ func sealedBy(device soft.Device) soft.Options {
 	return opt
 }
 
-func expectError(t *testing.T, err, want error) {
+func wantError(t *testing.T, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) {
 		t.Fatalf("got %v, want %v", err, want)
@@ -49,7 +49,7 @@ func expectError(t *testing.T, err, want error) {
 func keystoreBytes(t *testing.T, path string) []byte {
 	t.Helper()
 	file, err := os.ReadFile(path)
-	expectError(t, err, nil)
+	wantError(t, err, nil)
 	return file
 }
 
@@ -57,7 +57,7 @@ func keystoreBytes(t *testing.T, path string) []byte {
 func openCopy(t *testing.T, file, pin []byte, opt soft.Options) error {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "token")
-	expectError(t, os.WriteFile(path, file, 0o600), nil)
+	wantError(t, os.WriteFile(path, file, 0o600), nil)
 	token, err := soft.Open(path, pin, opt)
 	if err == nil {
 		closed(t, token)
@@ -72,10 +72,10 @@ func TestASealedKeystoreNeedsThePINAndTheDevice(t *testing.T) {
 		t.Errorf("model %q, %v; info %+v", model, err, token.Info())
 	}
 	next := []byte("the next PIN")
-	expectError(t, token.ChangePIN(t.Context(), pin, next), nil)
+	wantError(t, token.ChangePIN(t.Context(), pin, next), nil)
 	file := keystoreBytes(t, path)
-	expectError(t, openCopy(t, file, next, sealedBy(deviceA)), nil)
-	expectError(t, openCopy(t, file, pin, sealedBy(deviceA)), hsm.ErrPIN)
+	wantError(t, openCopy(t, file, next, sealedBy(deviceA)), nil)
+	wantError(t, openCopy(t, file, pin, sealedBy(deviceA)), hsm.ErrPIN)
 	for _, device := range []soft.Device{nil, deviceB, xorDevice{unsealErr: errors.Join(fs.ErrNotExist, hsm.ErrPIN)}} {
 		err := openCopy(t, file, next, sealedBy(device))
 		if !errors.Is(err, softfile.ErrSealingDevice) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, hsm.ErrPIN) {
@@ -87,7 +87,7 @@ func TestASealedKeystoreNeedsThePINAndTheDevice(t *testing.T) {
 // The fixture was written by Create with deviceA, and is never regenerated. It pins format 2 and the derivation of its key.
 func TestAStoredSealedKeystoreOpens(t *testing.T) {
 	file := keystoreBytes(t, "testdata/sealed-format-2.keystore")
-	expectError(t, openCopy(t, file, pin, sealedBy(deviceA)), nil)
+	wantError(t, openCopy(t, file, pin, sealedBy(deviceA)), nil)
 	const fixedHeader, deviceHeader = 41, 2 + len("test device") + 2 + 32 + 32
 	for i := range deviceHeader {
 		changed := bytes.Clone(file)
@@ -101,18 +101,18 @@ func TestAStoredSealedKeystoreOpens(t *testing.T) {
 func TestSealingInPlaceKeepsTheContents(t *testing.T) {
 	token, path := create(t, cheap())
 	identity, kept := identityOf(t, token), hsm.Persistence{ClusterID: "c1", Generation: 1, UnsealedAt: 7}
-	expectError(t, token.ImportMaster(t.Context(), testMaster(t, 1), &kept), nil)
+	wantError(t, token.ImportMaster(t.Context(), testMaster(t, 1), &kept), nil)
 	slots := token.Leaked()
-	expectError(t, token.SealKeystore(t.Context(), pin, deviceA), nil)
-	expectError(t, token.SealKeystore(t.Context(), pin, deviceB), nil)
-	expectError(t, token.Storage().BeginStorageEpoch(t.Context(), 2), nil) // a later write keeps the seal
+	wantError(t, token.SealKeystore(t.Context(), pin, deviceA), nil)
+	wantError(t, token.SealKeystore(t.Context(), pin, deviceB), nil)
+	wantError(t, token.Storage().BeginStorageEpoch(t.Context(), 2), nil) // a later write keeps the seal
 	if grown := token.Leaked() - slots; grown != 1 {
 		t.Errorf("%d more secrets are in memory, want only the device's", grown)
 	}
 	closed(t, token)
-	expectError(t, openCopy(t, keystoreBytes(t, path), pin, sealedBy(deviceA)), softfile.ErrSealingDevice)
+	wantError(t, openCopy(t, keystoreBytes(t, path), pin, sealedBy(deviceA)), softfile.ErrSealingDevice)
 	token, err := soft.Open(path, pin, sealedBy(deviceB))
-	expectError(t, err, nil)
+	wantError(t, err, nil)
 	defer closed(t, token)
 	if got, err := token.RestoreMaster(t.Context()); err != nil || got != kept || !bytes.Equal(identityOf(t, token), identity) {
 		t.Errorf("the master key or the identity changed: %+v, %v", got, err)
@@ -124,14 +124,14 @@ func TestEveryStateOfAnInterruptedSealingOpens(t *testing.T) {
 	for _, previous := range []soft.Device{nil, deviceA} {
 		token, path := create(t, sealedBy(previous))
 		before := keystoreBytes(t, path)
-		expectError(t, token.SealKeystore(t.Context(), pin, deviceB), nil)
+		wantError(t, token.SealKeystore(t.Context(), pin, deviceB), nil)
 		after := keystoreBytes(t, path)
 		closed(t, token)
 		for _, state := range [][2][]byte{{before, after[:len(after)/2]}, {before, after}, {after, nil}} {
-			expectError(t, errors.Join(os.WriteFile(path, state[0], 0o600), os.WriteFile(path+".new", state[1], 0o600)), nil)
+			wantError(t, errors.Join(os.WriteFile(path, state[0], 0o600), os.WriteFile(path+".new", state[1], 0o600)), nil)
 			token, err := soft.Open(path, pin, soft.Options{Device: deviceB, PreviousDevice: previous})
-			expectError(t, err, nil)
-			expectError(t, token.SealKeystore(t.Context(), pin, deviceB), nil)
+			wantError(t, err, nil)
+			wantError(t, token.SealKeystore(t.Context(), pin, deviceB), nil)
 			closed(t, token)
 		}
 	}
@@ -141,17 +141,17 @@ func TestAFailedSealingChangesNothing(t *testing.T) {
 	token, path := create(t, cheap())
 	before, info := keystoreBytes(t, path), token.Info()
 	broken := xorDevice{unsealErr: errors.New("it only encrypts")}
-	expectError(t, token.SealKeystore(t.Context(), []byte("a wrong PIN"), broken), hsm.ErrPIN)
-	expectError(t, token.SealKeystore(t.Context(), pin, broken), softfile.ErrSealingDevice)
-	expectError(t, os.MkdirAll(filepath.Join(path+".new", "obstacle"), 0o700), nil)
-	expectError(t, token.SealKeystore(t.Context(), pin, deviceA), fs.ErrExist)
+	wantError(t, token.SealKeystore(t.Context(), []byte("a wrong PIN"), broken), hsm.ErrPIN)
+	wantError(t, token.SealKeystore(t.Context(), pin, broken), softfile.ErrSealingDevice)
+	wantError(t, os.MkdirAll(filepath.Join(path+".new", "obstacle"), 0o700), nil)
+	wantError(t, token.SealKeystore(t.Context(), pin, deviceA), fs.ErrExist)
 	_, err := token.Storage().StorageEpochs(t.Context())
 	if err != nil || token.Info() != info || !bytes.Equal(keystoreBytes(t, path), before) {
 		t.Errorf("the token has changed: %+v, %v", token.Info(), err)
 	}
 
 	_, err = soft.Create(path+"2", pin, sealedBy(broken))
-	expectError(t, err, softfile.ErrSealingDevice)
+	wantError(t, err, softfile.ErrSealingDevice)
 	_, err = os.Stat(path + "2")
-	expectError(t, err, fs.ErrNotExist)
+	wantError(t, err, fs.ErrNotExist)
 }

@@ -143,7 +143,7 @@ func deriveKey(pin, secret []byte, h header) []byte {
 		return key
 	}
 	defer clear(key)
-	return fromSecret(secret, "key", key)
+	return deriveFromSecret(secret, "key", key)
 }
 
 func (k *keystore) aead() (cipher.AEAD, error) { return newGCM(k.key) }

@@ -30,14 +30,14 @@ func TestOnlyASeedRaisesTheFormat(t *testing.T) {
 				t.Errorf("format %d, want %d", got, want)
 			}
 		}
-		expectError(t, token.Storage().BeginStorageEpoch(t.Context(), 2), nil)
+		wantError(t, token.Storage().BeginStorageEpoch(t.Context(), 2), nil)
 		hasFormat(before)
-		expectError(t, token.MakeSeed(false), nil)
+		wantError(t, token.MakeSeed(false), nil)
 		hasFormat(before + 2)
 		next := []byte("the next PIN")
-		expectError(t, token.ChangePIN(t.Context(), pin, next), nil)
+		wantError(t, token.ChangePIN(t.Context(), pin, next), nil)
 		hasFormat(before + 2)
-		expectError(t, openCopy(t, keystoreBytes(t, path), next, opt), nil)
+		wantError(t, openCopy(t, keystoreBytes(t, path), next, opt), nil)
 	}
 }
 
@@ -47,9 +47,9 @@ func TestStoredSeedsOpen(t *testing.T) {
 	mac.Write([]byte("label"))
 	for name, original := range map[string]bool{"seed-format-3": true, "seed-format-4": false} {
 		path := filepath.Join(t.TempDir(), "token")
-		expectError(t, os.WriteFile(path, keystoreBytes(t, "testdata/"+name+".keystore"), 0o600), nil)
+		wantError(t, os.WriteFile(path, keystoreBytes(t, "testdata/"+name+".keystore"), 0o600), nil)
 		token, err := soft.Open(path, pin, sealedBy(deviceA))
-		expectError(t, err, nil)
+		wantError(t, err, nil)
 		if got, err := token.FromSeed("label"); err != nil || !bytes.Equal(got, mac.Sum(nil)) {
 			t.Errorf("%s derives %x, %v", name, got, err)
 		}

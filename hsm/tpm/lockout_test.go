@@ -26,7 +26,7 @@ func TestARootKeyThatPowerCutsLock(t *testing.T) {
 	must(t, err)
 	var warned, lockedOut bool
 	device.Lockable = func(locked bool) { warned, lockedOut = true, locked }
-	if unseals(t, device, old); !warned || lockedOut {
+	if wantUnseals(t, device, old); !warned || lockedOut {
 		t.Errorf("an earlier release's blob: warned %t, locked out %t", warned, lockedOut)
 	}
 
@@ -41,7 +41,7 @@ func TestARootKeyThatPowerCutsLock(t *testing.T) {
 		t.Errorf("after power cuts: locked out %t, %v", lockedOut, err)
 	}
 	warned = false
-	if unseals(t, device, resealed); warned {
+	if wantUnseals(t, device, resealed); warned {
 		t.Error("a root key with noDA is reported as lockable")
 	}
 
@@ -53,5 +53,5 @@ func TestARootKeyThatPowerCutsLock(t *testing.T) {
 	if must(t, err); tpm2.TPMRC(reply[9]) != tpm2.TPMRCSuccess {
 		t.Fatalf("ending the lockout: %x", reply)
 	}
-	unseals(t, device, old)
+	wantUnseals(t, device, old)
 }

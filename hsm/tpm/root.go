@@ -94,7 +94,7 @@ func findRoot(t transport.TPM, name []byte) (rootKey, error) {
 	}
 	root, err := derivedRoot(t)
 	if err == nil && !bytes.Equal(root.name.Buffer, name) {
-		root.release(t)
+		root.unload(t)
 		return rootKey{}, ErrOtherTPM
 	}
 	return root, err
@@ -106,7 +106,7 @@ func (r rootKey) session(encryption tpm2.AuthOption) tpm2.Session {
 	return tpm2.HMAC(tpm2.TPMAlgSHA256, nonceSize, tpm2.Salted(r.handle, r.public), encryption)
 }
 
-func (r rootKey) release(t transport.TPM) {
+func (r rootKey) unload(t transport.TPM) {
 	if !slices.Contains(persistentSRKs, r.handle) {
 		flush(t, r.handle)
 	}

@@ -64,7 +64,7 @@ func (d Device) Seal(secret []byte) (blob []byte, name string, err error) {
 		if err != nil {
 			return err
 		}
-		defer root.release(t)
+		defer root.unload(t)
 		created, err := tpm2.Create{
 			ParentHandle: tpm2.AuthHandle{Handle: root.handle, Name: root.name, Auth: root.session(tpm2.AESEncryption(128, tpm2.EncryptIn))},
 			InSensitive: tpm2.TPM2BSensitiveCreate{Sensitive: &tpm2.TPMSSensitiveCreate{
@@ -100,7 +100,7 @@ func (d Device) Unseal(blob []byte) (secret []byte, err error) {
 		if err != nil {
 			return err
 		}
-		defer root.release(t)
+		defer root.unload(t)
 		object, err := tpm2.Load{
 			ParentHandle: tpm2.NamedHandle{Handle: root.handle, Name: root.name},
 			InPublic:     tpm2.BytesAs2B[tpm2.TPMTPublic](public), InPrivate: tpm2.TPM2BPrivate{Buffer: private},
@@ -110,7 +110,7 @@ func (d Device) Unseal(blob []byte) (secret []byte, err error) {
 			d.Lockable(lockedOut)
 		}
 		if lockedOut {
-			return lockout(t)
+			return lockoutError(t)
 		}
 		if err != nil {
 			return fmt.Errorf("loading the sealed object: %w", err)
@@ -128,8 +128,8 @@ func (d Device) Unseal(blob []byte) (secret []byte, err error) {
 	return secret, err
 }
 
-// lockout returns ErrLockout, with advice on how to end the lockout.
-func lockout(t transport.TPM) error {
+// lockoutError returns ErrLockout, with advice on how to end the lockout.
+func lockoutError(t transport.TPM) error {
 	const reset = "end the lockout with: tpm2_dictionarylockout --clear-lockout"
 	reply, err := tpm2.GetCapability{
 		Capability: tpm2.TPMCapTPMProperties, Property: uint32(tpm2.TPMPTLockoutInterval), PropertyCount: 1,

@@ -60,7 +60,7 @@ func seal(t *testing.T, device tpm.Device) []byte {
 	return blob
 }
 
-func unseals(t *testing.T, device tpm.Device, blob []byte) {
+func wantUnseals(t *testing.T, device tpm.Device, blob []byte) {
 	t.Helper()
 	if got, err := device.Unseal(blob); err != nil || !bytes.Equal(got, secret) {
 		t.Fatalf("unsealed %q, %v", got, err)
@@ -74,7 +74,7 @@ func TestPowerCutsCauseNoLockout(t *testing.T) {
 	for range 5 { // swtpm locks after three
 		stop()
 		device, stop = start(t, dir)
-		unseals(t, device, blob)
+		wantUnseals(t, device, blob)
 	}
 }
 
@@ -108,7 +108,7 @@ func TestDamagedBlobsAreRefusedWithoutLeakingSlots(t *testing.T) {
 			}
 		}
 	}
-	unseals(t, device, blob)
+	wantUnseals(t, device, blob)
 	fillSlots(t, admin)
 }
 
@@ -125,12 +125,12 @@ func TestSlotsOfAKilledProcessAreReclaimed(t *testing.T) {
 	device, admin := administered(t)
 	blob := seal(t, device)
 	fillSlots(t, admin)
-	unseals(t, device, blob)
+	wantUnseals(t, device, blob)
 	for range 3 {
 		_, _, err := tpm2.HMACSession(admin, tpm2.TPMAlgSHA256, 16)
 		must(t, err)
 	}
-	unseals(t, device, blob)
+	wantUnseals(t, device, blob)
 }
 
 func TestAnOwnerPasswordNeedsThePersistentRootKey(t *testing.T) {
@@ -148,7 +148,7 @@ func TestAnOwnerPasswordNeedsThePersistentRootKey(t *testing.T) {
 		Auth: owner, ObjectHandle: tpm2.NamedHandle{Handle: root.ObjectHandle, Name: root.Name}, PersistentHandle: 0x81000001,
 	}.Execute(admin)
 	must(t, err)
-	unseals(t, device, seal(t, device))
+	wantUnseals(t, device, seal(t, device))
 }
 
 func TestTheSecretIsEncryptedOnTheBus(t *testing.T) {
@@ -177,7 +177,7 @@ func TestTheSecretIsEncryptedOnTheBus(t *testing.T) {
 		}
 	})
 	blob := seal(t, relayed)
-	unseals(t, relayed, blob)
+	wantUnseals(t, relayed, blob)
 	must(t, errors.Join(listener.Close(), upstream.Close()))
 	relay.Wait()
 	if bytes.Count(traffic.Bytes(), blob[len(blob)-32:]) != 2 || bytes.Contains(traffic.Bytes(), secret) {

@@ -66,9 +66,9 @@ func Check(file io.ReaderAt, size int64, layout Layout) (older bool, err error) 
 		return older, Damage(fmt.Sprintf("it has %d bytes, and %d pages of it are in use", size, pages))
 	}
 	c.claimed = make([]bool, pages)
-	err = c.tree(native.Uint64(meta[metaRoot:]), subtree{leaf: c.bucket})
+	err = c.checkTree(native.Uint64(meta[metaRoot:]), subtree{leaf: c.checkBucket})
 	if err == nil && c.FreeList {
-		err = c.freeList(native.Uint64(meta[metaFreeList:]))
+		err = c.checkFreeList(native.Uint64(meta[metaFreeList:]))
 	}
 	return older, err
 }
@@ -143,8 +143,8 @@ func (c *checker) read(id uint64) ([]byte, error) {
 	return page, err
 }
 
-// freeList checks the free list, a page of u64 ids. bbolt would overwrite a listed page, so such a page must not be part of a tree.
-func (c *checker) freeList(id uint64) error {
+// checkFreeList checks the free list, a page of u64 ids. bbolt would overwrite a listed page, so such a page must not be part of a tree.
+func (c *checker) checkFreeList(id uint64) error {
 	page, err := c.read(id)
 	if err != nil {
 		return err

@@ -54,8 +54,8 @@ func (s subtree) admits(key []byte) bool {
 	return bytes.Compare(key, s.low) >= 0 && (s.high == nil || bytes.Compare(key, s.high) < 0)
 }
 
-// tree checks a page and all pages below it.
-func (c *checker) tree(id uint64, within subtree) error {
+// checkTree checks a page and all pages below it.
+func (c *checker) checkTree(id uint64, within subtree) error {
 	if within.depth > maxDepth {
 		return badPage(id, "is nested too deeply")
 	}
@@ -63,11 +63,11 @@ func (c *checker) tree(id uint64, within subtree) error {
 	if err != nil {
 		return err
 	}
-	return c.node(id, page, within)
+	return c.checkNode(id, page, within)
 }
 
-// node checks a page that has already been read, and all pages below it.
-func (c *checker) node(id uint64, page []byte, within subtree) error {
+// checkNode checks a page that has already been read, and all pages below it.
+func (c *checker) checkNode(id uint64, page []byte, within subtree) error {
 	kind := native.Uint16(page[headerType:])
 	count := int(native.Uint16(page[headerCount:]))
 	branch := kind == branchPage && count > 0
@@ -92,7 +92,7 @@ func (c *checker) node(id uint64, page []byte, within subtree) error {
 			if i+1 < count {
 				below.high = elements[i+1].key
 			}
-			err = c.tree(e.child, below)
+			err = c.checkTree(e.child, below)
 		} else {
 			err = within.leaf(id, e)
 		}
@@ -103,8 +103,8 @@ func (c *checker) node(id uint64, page []byte, within subtree) error {
 	return nil
 }
 
-// bucket checks an element of the root tree. Its value is u64 root ‖ u64 sequence, followed by a page if the root is 0.
-func (c *checker) bucket(id uint64, bucket element) error {
+// checkBucket checks an element of the root tree. Its value is u64 root ‖ u64 sequence, followed by a page if the root is 0.
+func (c *checker) checkBucket(id uint64, bucket element) error {
 	if bucket.flags != bucketFlag || len(bucket.value) < bucketHeaderBytes {
 		return badPage(id, "has an element that is not a bucket")
 	}
@@ -123,11 +123,11 @@ func (c *checker) bucket(id uint64, bucket element) error {
 		return c.Key(bucket.key, e.key)
 	}}
 	if root := native.Uint64(bucket.value); root != 0 {
-		return c.tree(root, contents)
+		return c.checkTree(root, contents)
 	}
 	inline := bucket.value[bucketHeaderBytes:]
 	if len(inline) < headerBytes {
 		return badPage(id, "has a truncated bucket")
 	}
-	return c.node(id, inline, contents)
+	return c.checkNode(id, inline, contents)
 }

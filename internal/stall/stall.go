@@ -50,7 +50,7 @@ func Read[T any](ctx context.Context, path string, call func(path string) (T, er
 	}
 	err := run(ctx, path, readLimit, 0, func(p *Progress) error {
 		if info, err := os.Stat(path); err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeCharDevice) != 0 {
-			return p.untimed(read)
+			return p.runUntimed(read)
 		}
 		return read()
 	})
@@ -75,7 +75,7 @@ func Write(ctx context.Context, path string, call func(*Progress) error) error {
 func Program(ctx context.Context, name string, call func() error) error {
 	return run(ctx, name, readLimit, cleanupTime, func(p *Progress) error {
 		_, _ = exec.LookPath(name) // the call reports a missing program
-		return p.untimed(call)
+		return p.runUntimed(call)
 	})
 }
 
@@ -143,10 +143,10 @@ func (p *Progress) Transfer(bytes int) {
 
 // Stream lets produce write to w. Only time spent in w counts towards the deadline. Writes fail once the call is cancelled or abandoned.
 func (p *Progress) Stream(w io.Writer, produce func(io.Writer) error) error {
-	return p.untimed(func() error { return produce(timedWriter{w, p}) })
+	return p.runUntimed(func() error { return produce(timedWriter{w, p}) })
 }
 
-func (p *Progress) untimed(work func() error) error {
+func (p *Progress) runUntimed(work func() error) error {
 	p.deadline.Stop()
 	defer p.Transfer(0)
 	if err := p.cancelled(); err != nil {

@@ -37,7 +37,7 @@ func (s Shell) Word(text string) string {
 	case s.isPlain(text):
 		return text
 	case s == POSIX && (strings.ContainsFunc(text, isInvisible) || strings.Contains(text, "  ")):
-		return escaped(text)
+		return dollarQuote(text)
 	}
 	return s.Quote(text)
 }
@@ -66,9 +66,9 @@ func isInvisible(r rune) bool {
 	return r == utf8.RuneError || r == blankBraille || !unicode.IsPrint(r) || unicode.Is(unicode.Other_Default_Ignorable_Code_Point, r)
 }
 
-// escaped uses the dollar-single-quotes of POSIX.1-2024 for what does not survive being copied from a terminal or a web page:
+// dollarQuote uses the dollar-single-quotes of POSIX.1-2024 for what does not survive being copied from a terminal or a web page:
 // control characters, invisible characters, malformed UTF-8 and repeated spaces.
-func escaped(text string) string {
+func dollarQuote(text string) string {
 	line := []byte("$'")
 	for len(text) > 0 {
 		r, size := utf8.DecodeRuneInString(text)

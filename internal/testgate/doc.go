@@ -12,5 +12,5 @@ package testgate
 
 import "os"
 
-// part returns the part of scripts/test.sh that runs this test, or "".
-func part() string { return os.Getenv("CONCLAVE_PART") }
+// currentPart returns the part of scripts/test.sh that runs this test, or "".
+func currentPart() string { return os.Getenv("CONCLAVE_PART") }

@@ -30,21 +30,21 @@ func (s Suite) AllBut(short ...string) Suite {
 
 // Run runs the tests, and returns the exit code.
 func (s Suite) Run() int {
-	if err := s.choose(); err != nil {
+	if err := s.selectTests(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	return s.m.Run()
 }
 
-func (s Suite) choose() error {
+func (s Suite) selectTests() error {
 	flag.Parse()
 	given := map[string]bool{}
 	flag.Visit(func(f *flag.Flag) { given[f.Name] = true })
 	named := given["test.run"] || given["test.list"]
 	if chosen := named || given["test.short"] || os.Getenv("CONCLAVE_LONG") != ""; !chosen {
-		if part() != "" {
-			return fmt.Errorf("the part %s would skip the long tests; give go test either -short=false or -short", part())
+		if currentPart() != "" {
+			return fmt.Errorf("the part %s would skip the long tests; give go test either -short=false or -short", currentPart())
 		}
 		fmt.Println("The long tests are skipped. To run them: go test -short=false -timeout 1h")
 		if err := flag.Set("test.short", "true"); err != nil {

@@ -9,7 +9,7 @@ import (
 // Missing ends a test because this machine lacks something that the test needs.
 func Missing(t testing.TB, what string) {
 	t.Helper()
-	if part() != "" {
+	if currentPart() != "" {
 		t.Fatalf("this test needs %s", what)
 	}
 	t.Skipf("this test needs %s", what)

@@ -36,7 +36,7 @@ var (
 	startEncrypted = lazyregexp.New(`^30.{6,12}06(092a864886f70d0105|0a2a864886f70d010c01)`) // a scheme of PKCS #5 or PKCS #12
 )
 
-func starts(file []byte, pattern *lazyregexp.Regexp) bool {
+func startsLike(file []byte, pattern *lazyregexp.Regexp) bool {
 	head := hex.AppendEncode(nil, file[:min(len(file), 32)])
 	defer clear(head)
 	return pattern.Match(head)
@@ -73,11 +73,11 @@ func encode(blocks []*pem.Block) []byte {
 
 func unpack(file []byte, passphrase Passphrase) (all []*pem.Block, packed bool, err error) {
 	switch {
-	case starts(file, startPKCS12):
+	case startsLike(file, startPKCS12):
 		all, err = openPKCS12(file, passphrase)
-	case starts(file, startPKCS7):
+	case startsLike(file, startPKCS7):
 		all, err = openPKCS7(file)
-	case starts(file, startEncrypted):
+	case startsLike(file, startEncrypted):
 		all, err = openPKCS8(file, passphrase)
 	case isJWK(file):
 		all, err = openJWK(file)
@@ -171,8 +171,9 @@ func AsChain(given []*x509.Certificate) []*x509.Certificate {
 	return all
 }
 
-// damaged turns a library's panic into an error. The libraries for PKCS #7 and PKCS #8 index their input without checking its length.
-func damaged(what string, err *error) {
+// recoverAsDamaged turns a library's panic into an error. The libraries for PKCS #7 and PKCS #8 index their input without checking its
+// length.
+func recoverAsDamaged(what string, err *error) {
 	if recover() != nil {
 		*err = fmt.Errorf("%s is damaged or cut off", what)
 	}
@@ -180,7 +181,7 @@ func damaged(what string, err *error) {
 
 // isPKCS7 checks a block's content as well as its type, because Windows labels PKCS #7 data as CERTIFICATE.
 func isPKCS7(block *pem.Block) bool {
-	return block.Type == "PKCS7" || block.Type == "CMS" || starts(block.Bytes, startPKCS7)
+	return block.Type == "PKCS7" || block.Type == "CMS" || startsLike(block.Bytes, startPKCS7)
 }
 
 // WithoutPKCS7 replaces each block of PKCS #7 with its certificates. It is for a server, which must not run a key derivation whose cost
@@ -199,7 +200,7 @@ func WithoutPKCS7(blocks []*pem.Block) (all []*pem.Block, err error) {
 }
 
 func openPKCS7(der []byte) (_ []*pem.Block, err error) {
-	defer damaged("the PKCS #7 data", &err)
+	defer recoverAsDamaged("the PKCS #7 data", &err)
 	bundle, err := pkcs7.Parse(der)
 	switch {
 	case err != nil && strings.HasPrefix(err.Error(), "x509:"):
@@ -212,12 +213,12 @@ func openPKCS7(der []byte) (_ []*pem.Block, err error) {
 	return certificateBlocks(bundle.Certificates), nil
 }
 
-const curePKCS12 = "openssl pkcs12 -in FILE -noenc"
+const decryptPKCS12Command = "openssl pkcs12 -in FILE -noenc"
 
 func openPKCS12(der []byte, passphrase Passphrase) ([]*pem.Block, error) {
 	blocks, err := decodePKCS12(der, "")
 	if errors.Is(err, ErrPassphrase) {
-		secret, unasked := passphrase.ask("the PKCS #12 file", curePKCS12)
+		secret, unasked := passphrase.ask("the PKCS #12 file", decryptPKCS12Command)
 		if unasked != nil {
 			return nil, unasked
 		}
@@ -228,7 +229,7 @@ func openPKCS12(der []byte, passphrase Passphrase) ([]*pem.Block, error) {
 }
 
 func decodePKCS12(der []byte, password string) (_ []*pem.Block, err error) {
-	defer damaged("the PKCS #12 file", &err)
+	defer recoverAsDamaged("the PKCS #12 file", &err)
 	key, own, others, err := pkcs12.DecodeChain(der, password)
 	if errors.Is(err, pkcs12.ErrIncorrectPassword) {
 		return nil, fmt.Errorf("%w, or the PKCS #12 file is damaged", ErrPassphrase)
@@ -241,18 +242,18 @@ func decodePKCS12(der []byte, password string) (_ []*pem.Block, err error) {
 		return certificateBlocks(trusted), nil
 	}
 	return nil, fmt.Errorf("the PKCS #12 file cannot be read (%.120s); it must have one private key with its certificates, or be a Java "+
-		"trust store. Convert any other with: %s", DERError(err), curePKCS12)
+		"trust store. Convert any other with: %s", DERError(err), decryptPKCS12Command)
 }
 
-const cureKey = "openssl pkey -in FILE"
+const decryptKeyCommand = "openssl pkey -in FILE"
 
 func openPKCS8(der []byte, passphrase Passphrase) (_ []*pem.Block, err error) {
-	secret, err := passphrase.ask("the private key", cureKey)
+	secret, err := passphrase.ask("the private key", decryptKeyCommand)
 	if err != nil {
 		return nil, err
 	}
 	defer clear(secret)
-	defer damaged("the encrypted private key", &err)
+	defer recoverAsDamaged("the encrypted private key", &err)
 	registerPBKDF2()
 	key, _, err := pkcs8.ParsePrivateKey(der, secret)
 	switch {
@@ -261,14 +262,15 @@ func openPKCS8(der []byte, passphrase Passphrase) (_ []*pem.Block, err error) {
 	// The library has no sentinel error, and cannot tell a wrong passphrase from an unsupported key type.
 	case len(secret) == 0 || strings.Contains(err.Error(), "incorrect password"):
 		return nil, fmt.Errorf("%w, or the key is not RSA, Ed25519, X25519 or on a NIST curve; decrypt such a key with: %s",
-			ErrPassphrase, cureKey)
+			ErrPassphrase, decryptKeyCommand)
 	}
-	return nil, fmt.Errorf("the private key is damaged, or its encryption is not supported (%.120s); decrypt it with: %s", err, cureKey)
+	return nil, fmt.Errorf("the private key is damaged, or its encryption is not supported (%.120s); decrypt it with: %s", err,
+		decryptKeyCommand)
 }
 
 // openRFC1423 reads what openssl genrsa -aes256 wrote before version 3. Many existing CAs keep their key in this form.
 func openRFC1423(block *pem.Block, passphrase Passphrase) ([]*pem.Block, error) {
-	secret, err := passphrase.ask("the private key", cureKey)
+	secret, err := passphrase.ask("the private key", decryptKeyCommand)
 	if err != nil {
 		return nil, err
 	}
@@ -276,7 +278,7 @@ func openRFC1423(block *pem.Block, passphrase Passphrase) ([]*pem.Block, error) 
 	//lint:ignore SA1019 see the end of the line
 	der, err := x509.DecryptPEMBlock(block, secret) //nolint:staticcheck // its padding oracle needs a remote caller, and this is a local file
 	if err != nil && !errors.Is(err, x509.IncorrectPasswordError) {
-		return nil, fmt.Errorf("the private key is damaged, or its encryption is not supported (%w); decrypt it with: %s", err, cureKey)
+		return nil, fmt.Errorf("the private key is damaged, or its encryption is not supported (%w); decrypt it with: %s", err, decryptKeyCommand)
 	}
 	if err != nil || !isSequence(der) { // a wrong passphrase gives good padding once in 256 tries
 		clear(der)

@@ -55,8 +55,8 @@ func openJWK(file []byte) ([]*pem.Block, error) {
 		return []*pem.Block{{Type: SecretBlock, Bytes: secret}}, nil
 	}
 	if !jwk.IsPublic() {
-		if mismatched(jwk) {
-			return nil, errMixed
+		if hasMismatchedPublicKey(jwk) {
+			return nil, errKeyMismatch
 		}
 		blocks, err := keyBlock(jwk.Key)
 		return append(blocks, certificateBlocks(jwk.Certificates)...), err
@@ -68,8 +68,9 @@ func openJWK(file []byte) ([]*pem.Block, error) {
 	return []*pem.Block{{Type: "PUBLIC KEY", Bytes: der}}, err
 }
 
-// mismatched reports whether the JWK's public members do not belong to its private key. For RSA, the library checks this itself.
-func mismatched(jwk jose.JSONWebKey) bool {
+// hasMismatchedPublicKey reports whether the JWK's public members do not belong to its private key. For RSA, the library checks this
+// itself.
+func hasMismatchedPublicKey(jwk jose.JSONWebKey) bool {
 	switch key := jwk.Key.(type) {
 	case ed25519.PrivateKey:
 		return !bytes.Equal(key, ed25519.NewKeyFromSeed(key.Seed()))

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-var errMixed = errors.New("the public key in the file does not match the private key")
+var errKeyMismatch = errors.New("the public key in the file does not match the private key")
 
 // openSSH reads what ssh-keygen writes.
 func openSSH(block *pem.Block, passphrase Passphrase) ([]*pem.Block, error) {
@@ -36,7 +36,7 @@ func openSSH(block *pem.Block, passphrase Passphrase) ([]*pem.Block, error) {
 	}
 	if ed, is := key.(*ed25519.PrivateKey); is {
 		if key = *ed; !ed.Equal(ed25519.NewKeyFromSeed(ed.Seed())) {
-			return nil, errMixed
+			return nil, errKeyMismatch
 		}
 	}
 	var outside struct {
@@ -48,7 +48,7 @@ func openSSH(block *pem.Block, passphrase Passphrase) ([]*pem.Block, error) {
 	signer, err := ssh.NewSignerFromKey(key)
 	if err != nil || ssh.Unmarshal(bytes.TrimPrefix(block.Bytes, []byte("openssh-key-v1\x00")), &outside) != nil ||
 		!bytes.Equal(signer.PublicKey().Marshal(), outside.Public) {
-		return nil, errMixed
+		return nil, errKeyMismatch
 	}
 	return keyBlock(key)
 }

@@ -175,7 +175,7 @@ func Certificates(file []byte) (all []*x509.Certificate, err error) {
 // beside it need no passphrase.
 func certificateSources(file []byte) (all []*pem.Block, err error) {
 	blocks, err := PEM(file)
-	if err != nil && !starts(file, startPKCS7) { // which may have PEM as its content
+	if err != nil && !startsLike(file, startPKCS7) { // which may have PEM as its content
 		return nil, err
 	}
 	others := slices.DeleteFunc(slices.Clone(blocks), func(b *pem.Block) bool { return strings.HasSuffix(b.Type, "PRIVATE KEY") })

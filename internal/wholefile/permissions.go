@@ -18,7 +18,7 @@ type permissions struct {
 
 func withMode(mode os.FileMode) permissions { return permissions{mode: mode} }
 
-func like(path string, info fs.FileInfo) permissions {
+func permissionsLike(path string, info fs.FileInfo) permissions {
 	return permissions{mode: privateMode, model: info, modelPath: path}
 }
 
@@ -64,7 +64,7 @@ func Update(path string, content []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := put(path, like(path, info), rename, whole(content)); err != nil {
+	if err := put(path, permissionsLike(path, info), rename, whole(content)); err != nil {
 		return fmt.Errorf("writing %s: %w", path, err)
 	}
 	return nil
@@ -76,7 +76,7 @@ func PlaceLike(path, model string, content []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := placeAt(path, like(model, info), whole(content)); err != nil {
+	if err := placeAt(path, permissionsLike(model, info), whole(content)); err != nil {
 		return fmt.Errorf("writing %s: %w", path, err)
 	}
 	return nil
@@ -102,7 +102,7 @@ func Copy(path, original string) error {
 	if !IsFile(info) {
 		return fmt.Errorf("%s is not a regular file", original)
 	}
-	err = placeAt(path, like(original, info), func(w io.Writer) error {
+	err = placeAt(path, permissionsLike(original, info), func(w io.Writer) error {
 		_, err := io.Copy(w, f)
 		return err
 	})

@@ -54,7 +54,7 @@ func RunBatch(ctx context.Context, r *vaultpb.BatchRequest, handle ItemHandler) 
 		return nil, err
 	}
 	for _, i := range b.held.Release(b.call) {
-		if replies[i], err = b.apart(r.GetItems()[i]); kind.EndsBatch(err) {
+		if replies[i], err = b.runApart(r.GetItems()[i]); kind.EndsBatch(err) {
 			return nil, err
 		}
 	}
@@ -67,12 +67,12 @@ func (b *batch) run(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
 	method, message := item.Call()
 	subject := subjectOf(message)
 	if message == nil || item.GetRequestId() != "" || item.GetMinIndex() != 0 || warrant.LooksLikeToken(subject) {
-		return b.apart(item)
+		return b.runApart(item)
 	}
 	c, d := b.call, b.pipeline.door
 	c.asked = policy.Asked{}
 	c.refused.Store(false)
-	reply, err := b.charged(message, b.cost(item, message, batchedCost))
+	reply, err := b.chargeAndHandle(message, b.cost(item, message, batchedCost))
 	r := request{method: method, subject: subject, visitor: c.visitor}
 	if d.observeMisuse(c, &r, err); err != nil {
 		b.owed += callCost // a refusal asks the leader
@@ -86,8 +86,9 @@ func (b *batch) run(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
 	return item.Answer(reply), nil
 }
 
-// charged charges the caller for an item, and runs it. The cost of cheap items accumulates, and is paid for several items at a time.
-func (b *batch) charged(message proto.Message, cost time.Duration) (proto.Message, error) {
+// chargeAndHandle charges the caller for an item, and runs it. The cost of cheap items accumulates, and is paid for several items at a
+// time.
+func (b *batch) chargeAndHandle(message proto.Message, cost time.Duration) (proto.Message, error) {
 	if cost >= dearCost {
 		done, err := b.pipeline.rates.chargeFor(b.call, b.client, KeyUse, cost)
 		if err != nil {
@@ -119,9 +120,9 @@ func (b *batch) pay() error {
 	return err
 }
 
-// apart runs an item as a request of its own, which shares no checks with the other items.
-func (b *batch) apart(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
-	reply, released, err := b.alone(b.call, item)
+// runApart runs an item as a request of its own, which shares no checks with the other items.
+func (b *batch) runApart(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
+	reply, released, err := b.runAsRequest(b.call, item)
 	b.call.released = append(b.call.released, released...)
 	return reply, err
 }

@@ -212,10 +212,10 @@ func TestFewDearCallsAtATime(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		var running []func()
-		for done, err := r.begin(ctx, "flood"); err == nil; done, err = r.begin(ctx, "flood") {
+		for done, err := r.enterLane(ctx, "flood"); err == nil; done, err = r.enterLane(ctx, "flood") {
 			running = append(running, done)
 		}
-		done, err := r.begin(t.Context(), "other")
+		done, err := r.enterLane(t.Context(), "other")
 		if err != nil || len(running) != 1 {
 			t.Fatalf("%d at a time; somebody else: %v", len(running), err)
 		}

@@ -28,16 +28,16 @@ type HostCertificate struct {
 
 	current atomic.Pointer[tls.Certificate]
 
-	mu   sync.Mutex     // together with package stall, mu allows only one reload at a time
-	hung bool           // the last reload did not return in time
-	read [2]os.FileInfo // the files as they were at the last attempt to load them; nil for a missing file
+	mu       sync.Mutex     // together with package stall, mu allows only one reload at a time
+	hung     bool           // the last reload did not return in time
+	lastStat [2]os.FileInfo // the files as they were at the last attempt to load them; nil for a missing file
 }
 
 // LoadHostCertificate reads a certificate chain and its private key, and checks that they are for the host.
 func LoadHostCertificate(host, certFile, keyFile string, log *slog.Logger) (*HostCertificate, error) {
 	h := &HostCertificate{host: host, certFile: certFile, keyFile: keyFile, log: log}
 	return stall.Read(context.Background(), h.files(), func(string) (*HostCertificate, error) {
-		h.read = h.stat()
+		h.lastStat = h.stat()
 		return h, h.load()
 	})
 }
@@ -89,8 +89,8 @@ func (h *HostCertificate) get() *tls.Certificate {
 }
 
 func (h *HostCertificate) reload() {
-	if now := h.stat(); !unchanged(now[0], h.read[0]) || !unchanged(now[1], h.read[1]) {
-		h.read = now
+	if now := h.stat(); !unchanged(now[0], h.lastStat[0]) || !unchanged(now[1], h.lastStat[1]) {
+		h.lastStat = now
 		if err := h.load(); err != nil {
 			h.log.Warn("a host certificate was not reloaded, and the previous one stays in use", "err", err)
 		} else {
@@ -115,9 +115,9 @@ func (all HostCertificates) NotAfter() (first time.Time) {
 	return first
 }
 
-// serve makes a server's configuration present each certificate to the clients that ask for its host (SNI). A client that offers only
+// addToConfig makes a server's configuration present each certificate to the clients that ask for its host (SNI). A client that offers only
 // HTTP/2 is a gRPC client and trusts the cluster's CA, so it still gets the node's certificate under every name.
-func (all HostCertificates) serve(config *tls.Config) {
+func (all HostCertificates) addToConfig(config *tls.Config) {
 	if len(all) == 0 {
 		return
 	}

@@ -50,7 +50,7 @@ func TestAHostCertificateIsChosenByNameAndFollowsItsFiles(t *testing.T) {
 	own, all := &tls.Certificate{}, HostCertificates{host}
 	config := serverTLS(func() *tls.Certificate { return own }, nil)
 	allowTLS12(config)
-	all.serve(config)
+	all.addToConfig(config)
 	for _, hello := range []*tls.ClientHelloInfo{{ServerName: "n1.example.com"}, {}, {ServerName: "xks.example.com",
 		SupportedProtos: []string{"h2"}}} {
 		if got, _ := config.GetCertificate(hello); got.Leaf != nil {

@@ -53,8 +53,8 @@ func checkItems(r *vaultpb.BatchRequest) error {
 
 var errNoOperation = kind.New(kind.InvalidArgument, "the item has no operation that this node knows", nil)
 
-// alone runs an item as a request of its own. The code that writes the reply must check the released results with the guard again.
-func (in *items) alone(ctx context.Context, item *vaultpb.Item) (_ *vaultpb.ItemReply, released []guard.Released, _ error) {
+// runAsRequest runs an item as a request of its own. The code that writes the reply must check the released results with the guard again.
+func (in *items) runAsRequest(ctx context.Context, item *vaultpb.Item) (_ *vaultpb.ItemReply, released []guard.Released, _ error) {
 	method, message := item.Call()
 	if message == nil {
 		return vaultpb.FailedItem(item.GetId(), errNoOperation), nil, errNoOperation
@@ -99,7 +99,7 @@ func replyOf(items []*vaultpb.ItemReply) *vaultpb.BatchReply {
 // cost estimates the processor time of an item, without the overhead of a separate call.
 func (in *items) cost(item *vaultpb.Item, message proto.Message, base time.Duration) time.Duration {
 	base += time.Duration(dataSize(message)) * byteCost
-	if onCurve(item) {
+	if needsCurveOperation(item) {
 		base += curveCost
 	} else if item.GetDecrypt() == nil { // RSA encrypts with the public key, which is cheap
 		return base
@@ -107,8 +107,8 @@ func (in *items) cost(item *vaultpb.Item, message proto.Message, base time.Durat
 	return base + useCost(in.pipeline.rates.state(), in.who, subjectOf(message))
 }
 
-// onCurve reports whether an item's operation takes at least a multiplication on an elliptic curve, whatever its key.
-func onCurve(item *vaultpb.Item) bool {
+// needsCurveOperation reports whether an item's operation takes at least a multiplication on an elliptic curve, whatever its key.
+func needsCurveOperation(item *vaultpb.Item) bool {
 	switch item.GetOperation().(type) {
 	case *vaultpb.Item_Sign, *vaultpb.Item_Verify, *vaultpb.Item_Agree, *vaultpb.Item_Encapsulate, *vaultpb.Item_Decapsulate:
 		return true

@@ -25,7 +25,7 @@ type lane struct {
 	narrow  *semaphore.Weighted
 	opened  time.Time
 	calls   int       // calls that are running, waiting or pausing
-	free    time.Time // when the work so far would be finished at the exact capacity
+	freeAt  time.Time // when the work so far would be finished at the exact capacity
 }
 
 // lastCallers holds the latest calls of two different identities, newest first.
@@ -34,7 +34,7 @@ type lastCallers [2]struct {
 	at  time.Time
 }
 
-// noteCall records a call for [rates.contended]. Unauthenticated clients do not count, so they cannot narrow a lane.
+// noteCall records a call for [rates.isContended]. Unauthenticated clients do not count, so they cannot narrow a lane.
 func (r *rates) noteCall(who fsm.Actor, now time.Time) {
 	if who == "" {
 		return
@@ -47,8 +47,8 @@ func (r *rates) noteCall(who fsm.Actor, now time.Time) {
 	r.last[0].who, r.last[0].at = who, now
 }
 
-// contended reports whether an identity other than the lane's owner has called recently, while the lane was busy.
-func (r *rates) contended(l *lane, owner fsm.Actor) bool {
+// isContended reports whether an identity other than the lane's owner has called recently, while the lane was busy.
+func (r *rates) isContended(l *lane, owner fsm.Actor) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	other := r.last[0]
@@ -58,9 +58,9 @@ func (r *rates) contended(l *lane, owner fsm.Actor) bool {
 	return other.at.After(l.opened) && time.Since(other.at) < laneYield
 }
 
-// begin waits until the identity's lane has room for another expensive call. Go's scheduler has no priorities, so each
+// enterLane waits until the identity's lane has room for another expensive call. Go's scheduler has no priorities, so each
 // running call can delay a heartbeat.
-func (r *rates) begin(ctx context.Context, who fsm.Actor) (done func(), err error) {
+func (r *rates) enterLane(ctx context.Context, who fsm.Actor) (done func(), err error) {
 	r.mu.Lock()
 	l := r.lanes[who]
 	if l == nil {
@@ -85,7 +85,7 @@ func (r *rates) begin(ctx context.Context, who fsm.Actor) (done func(), err erro
 		return nil, err
 	}
 	next := func() { l.running.Release(1); leave() }
-	if r.contended(l, who) {
+	if r.isContended(l, who) {
 		if err := l.narrow.Acquire(ctx, 1); err != nil {
 			next()
 			return nil, err
@@ -94,7 +94,7 @@ func (r *rates) begin(ctx context.Context, who fsm.Actor) (done func(), err erro
 	}
 	began := time.Now()
 	return func() {
-		if rest := r.rest(l, began); rest > 0 {
+		if rest := r.restTime(l, began); rest > 0 {
 			time.AfterFunc(rest, next)
 		} else {
 			next()
@@ -102,17 +102,17 @@ func (r *rates) begin(ctx context.Context, who fsm.Actor) (done func(), err erro
 	}, nil
 }
 
-// rest returns how long a lane's slot stays taken after the end of a call that started at began.
-func (r *rates) rest(l *lane, began time.Time) time.Duration {
+// restTime returns how long a lane's slot stays taken after the end of a call that started at began.
+func (r *rates) restTime(l *lane, began time.Time) time.Duration {
 	if r.cores < 1 || r.cores == math.Ceil(r.cores) { // below one core, the rate limits enforce the capacity
 		return 0
 	}
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if earliest := began.Add(-laneSlack); l.free.Before(earliest) {
-		l.free = earliest
+	if earliest := began.Add(-laneSlack); l.freeAt.Before(earliest) {
+		l.freeAt = earliest
 	}
-	l.free = l.free.Add(time.Duration(float64(now.Sub(began)) / r.cores))
-	return l.free.Sub(now)
+	l.freeAt = l.freeAt.Add(time.Duration(float64(now.Sub(began)) / r.cores))
+	return l.freeAt.Sub(now)
 }

@@ -35,7 +35,7 @@ func TestALaneLeavesAProcessorToOtherCallers(t *testing.T) {
 					done()
 				}
 				call(test.before)
-				first, err := r.begin(t.Context(), "flood")
+				first, err := r.enterLane(t.Context(), "flood")
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -46,7 +46,7 @@ func TestALaneLeavesAProcessorToOtherCallers(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
 				var running []func()
-				for done, err := r.begin(ctx, "flood"); err == nil; done, err = r.begin(ctx, "flood") {
+				for done, err := r.enterLane(ctx, "flood"); err == nil; done, err = r.enterLane(ctx, "flood") {
 					if running = append(running, done); len(running) == 1 {
 						first()
 					}

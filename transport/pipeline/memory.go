@@ -25,13 +25,13 @@ type memory struct {
 	mu      sync.Mutex
 	held    list.List // of *holding, the oldest first
 	bytes   int
-	of      map[fsm.Actor]int // bytes by identity
+	bytesOf map[fsm.Actor]int // bytes by identity
 	streams map[fsm.Actor]int // by identity
 	open    int               // streams
 }
 
 func newMemory(node string, limit int, known func(policy.Principal) error) *memory {
-	return &memory{node: node, limit: limit, known: known, of: map[fsm.Actor]int{}, streams: map[fsm.Actor]int{}}
+	return &memory{node: node, limit: limit, known: known, bytesOf: map[fsm.Actor]int{}, streams: map[fsm.Actor]int{}}
 }
 
 type holding struct {
@@ -40,8 +40,9 @@ type holding struct {
 	end  func(error) // closes the connection that holds the bytes
 }
 
-// holder returns the identity that a visitor's bytes count against. Any client can claim a name, so all unknown clients share one identity.
-func (m *memory) holder(v *visitor) fsm.Actor { return clientOf(m.known, v.who).name }
+// accountOf returns the identity that a visitor's bytes count against. Any client can claim a name, so all unknown clients share one
+// identity.
+func (m *memory) accountOf(v *visitor) fsm.Actor { return clientOf(m.known, v.who).name }
 
 // add counts size bytes until free is called. While the total exceeds the limit, add picks the identity that holds the most bytes, and
 // closes the connection of its oldest holding.
@@ -50,13 +51,13 @@ func (m *memory) add(v *visitor, size int) (free func()) {
 		return func() {}
 	}
 	var over []*holding
-	who := m.holder(v)
+	who := m.accountOf(v)
 	m.mu.Lock()
 	place := m.held.PushBack(&holding{who, size, v.exit.end})
-	m.of[who] += size
+	m.bytesOf[who] += size
 	for m.bytes += size; m.bytes > m.limit; {
-		most, oldest := m.most(), m.held.Front()
-		for m.of[oldest.Value.(*holding).who] != most {
+		most, oldest := m.largestShare(), m.held.Front()
+		for m.bytesOf[oldest.Value.(*holding).who] != most {
 			oldest = oldest.Next()
 		}
 		over = append(over, m.remove(oldest))
@@ -74,10 +75,10 @@ func (m *memory) add(v *visitor, size int) (free func()) {
 
 // hold is like add, but for a request, which can still be refused. Refusals begin below the limit, so that replies have room.
 func (m *memory) hold(v *visitor, size int) (free func(), err error) {
-	who := m.holder(v)
+	who := m.accountOf(v)
 	m.mu.Lock()
-	own := m.of[who]
-	refused := own > 0 && m.bytes+size > m.limit-m.limit/4 && own+size >= m.most()
+	own := m.bytesOf[who]
+	refused := own > 0 && m.bytes+size > m.limit-m.limit/4 && own+size >= m.largestShare()
 	m.mu.Unlock()
 	if refused {
 		return nil, m.refusal("your requests and unread replies take most of the memory that node %s has for clients")
@@ -88,7 +89,7 @@ func (m *memory) hold(v *visitor, size int) (free func(), err error) {
 // holdStream reserves the most memory that a stream can hold. All streams together get half of the limit, and one
 // identity's streams get a quarter.
 func (m *memory) holdStream(v *visitor) (free func(), err error) {
-	who := m.holder(v)
+	who := m.accountOf(v)
 	m.mu.Lock()
 	most := m.limit / 2 / streamBytes
 	if m.open >= most || m.streams[who] >= max(most/2, 1) {
@@ -114,14 +115,14 @@ func (m *memory) refusal(format string) error {
 	return kind.New(kind.Limit, fmt.Sprintf(format, m.node), map[string]string{kind.MetaNode: m.node, kind.MetaRetryAfter: "1"})
 }
 
-// most returns the largest number of bytes that one identity holds. The caller holds mu, and m.of must not be empty.
-func (m *memory) most() int { return slices.Max(slices.Collect(maps.Values(m.of))) }
+// largestShare returns the largest number of bytes that one identity holds. The caller holds mu, and m.of must not be empty.
+func (m *memory) largestShare() int { return slices.Max(slices.Collect(maps.Values(m.bytesOf))) }
 
 // remove stops counting a holding. It may be called twice for the same holding. The caller holds mu.
 func (m *memory) remove(place *list.Element) *holding {
 	h := m.held.Remove(place).(*holding)
-	if m.of[h.who] -= h.size; m.of[h.who] == 0 {
-		delete(m.of, h.who)
+	if m.bytesOf[h.who] -= h.size; m.bytesOf[h.who] == 0 {
+		delete(m.bytesOf, h.who)
 	}
 	m.bytes, h.size = m.bytes-h.size, 0
 	return h

@@ -86,7 +86,7 @@ func TestALaneHasAFractionOfACore(t *testing.T) {
 			go func() {
 				calls := 0
 				for ; time.Now().Before(end); calls++ {
-					leave, _ := r.begin(t.Context(), "one") // the context outlasts the test
+					leave, _ := r.enterLane(t.Context(), "one") // the context outlasts the test
 					<-time.After(time.Millisecond)
 					leave()
 				}

@@ -66,9 +66,9 @@ func (r *request) key(s *fsm.State) fsm.KeyName {
 	case *vaultpb.CreateObjectRequest:
 		id = m.GetReplaces()
 	case *vaultpb.IssueX509Request:
-		return r.orDecoy(s, m.GetKey())
+		return r.decoyOrSubject(s, m.GetKey())
 	case *vaultpb.IssueAuthorityRequest:
-		return r.orDecoy(s, m.GetKey())
+		return r.decoyOrSubject(s, m.GetKey())
 	default:
 		return fsm.KeyName(r.subject)
 	}
@@ -81,8 +81,8 @@ func (r *request) key(s *fsm.State) fsm.KeyName {
 	return fsm.KeyName(r.subject)
 }
 
-// orDecoy returns the key that is to be certified if that key is a decoy. Otherwise it returns the request's subject, the issuer.
-func (r *request) orDecoy(s *fsm.State, certified string) fsm.KeyName {
+// decoyOrSubject returns the key that is to be certified if that key is a decoy. Otherwise it returns the request's subject, the issuer.
+func (r *request) decoyOrSubject(s *fsm.State, certified string) fsm.KeyName {
 	if name := fsm.KeyName(certified); s.Misuses().Decoy(name) {
 		return name
 	}

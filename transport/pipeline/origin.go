@@ -47,10 +47,10 @@ func (s *Pipeline) RunAs(ctx context.Context, o *Origin, do func(context.Context
 	}
 	ctx = peer.NewContext(ctx, &peer.Peer{Addr: v.remote, AuthInfo: v})
 	// The signature is checked before Run takes a slot, so that the slot counts against the credential's holder.
-	proved := o.Signature == nil || s.verifyHere(v, o.Signature)
+	proved := o.Signature == nil || s.verifyFromMemory(v, o.Signature)
 	return s.Run(ctx, Request{Name: o.Protocol}, func(ctx context.Context) error {
 		if !proved {
-			if err := s.verifySettled(ctx, v, o.Signature); err != nil {
+			if err := s.verifyFully(ctx, v, o.Signature); err != nil {
 				return s.door.answer(ctx, request{method: o.Protocol, visitor: v}, func(context.Context) error { return err })
 			}
 		}

@@ -106,7 +106,7 @@ func New(cfg Config, api API, health healthpb.HealthServer) *Pipeline {
 		if !ok {
 			panic("pipeline: the table of methods has no row for " + name)
 		}
-		m.undated = undated(name)
+		m.undated = requestHasNoDate(name)
 		s.door.methods[name] = m
 	}
 	s.door.observer = newObserver(cfg, s.within, s.refusals)
@@ -182,8 +182,8 @@ func (s *Pipeline) greeter(alpn []string, others map[string]*handover) greeter {
 	if s.cfg.AllowTLS12 {
 		allowTLS12(config)
 	}
-	s.cfg.HostCertificates.serve(config)
-	return greeter{credentials.NewTLS(config), config, s.refusals.Refused, others, control.State, clock(control.Clock.Known).kept()}
+	s.cfg.HostCertificates.addToConfig(config)
+	return greeter{credentials.NewTLS(config), config, s.refusals.Refused, others, control.State, clock(control.Clock.Known).cached()}
 }
 
 // newGRPC makes grpc-go's own server: behind net/http a call would cost more than twice as much.

@@ -213,7 +213,7 @@ func (r *rates) chargeFor(ctx context.Context, who client, work Cost, cost time.
 	if err != nil || cost < dearCost || !who.officer && work != KeyUse && cost <= 2*listCost { // lists wait more than they compute
 		return func() {}, err
 	}
-	leave, err := r.begin(ctx, who.name)
+	leave, err := r.enterLane(ctx, who.name)
 	if err != nil {
 		return nil, err
 	}

@@ -42,8 +42,8 @@ func (sig *Signature) credential(s *fsm.State) *fsm.Certificate {
 	return nil
 }
 
-// verifyHere accepts a signature if this node can verify it from memory alone. If it returns false, verifySettled decides.
-func (s *Pipeline) verifyHere(v *visitor, sig *Signature) bool {
+// verifyFromMemory accepts a signature if this node can verify it from memory alone. If it returns false, verifyFully decides.
+func (s *Pipeline) verifyFromMemory(v *visitor, sig *Signature) bool {
 	state := s.cfg.Vault.Control.State()
 	c := sig.credential(state)
 	if c == nil {
@@ -53,9 +53,9 @@ func (s *Pipeline) verifyHere(v *visitor, sig *Signature) bool {
 	return secret != nil && s.verify(v, sig, state, c, secret) == nil
 }
 
-// verifySettled verifies a signature, and has the HSM decrypt the secret if necessary. It asks the leader before it refuses a credential
+// verifyFully verifies a signature, and has the HSM decrypt the secret if necessary. It asks the leader before it refuses a credential
 // that may have been created or renewed a moment ago through another node.
-func (s *Pipeline) verifySettled(ctx context.Context, v *visitor, sig *Signature) (err error) {
+func (s *Pipeline) verifyFully(ctx context.Context, v *visitor, sig *Signature) (err error) {
 	if sig.Malformed != nil {
 		return fmt.Errorf("%w: %w", policy.ErrUnauthenticated, sig.Malformed)
 	}

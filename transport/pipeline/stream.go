@@ -42,9 +42,9 @@ type itemStream struct {
 	sending    bool
 	closed     error // why no more items come
 
-	slow          bool        // the last item was slow
-	steps, looked uint64      // counts items begun and messages sent; and that count when the timer last fired
-	timer         *time.Timer // nil while the timer is not set
+	slow                    bool        // the last item was slow
+	steps, stepsAtLastCheck uint64      // counts items begun and messages sent; and that count when the timer last fired
+	timer                   *time.Timer // nil while the timer is not set
 }
 
 // answers are the replies for one message to the client.
@@ -76,7 +76,7 @@ func RunStream(stream grpc.ServerStream, handle ItemHandler) error {
 		s.workers.Go(func() { s.serve(false) })
 	}
 	go s.receive() // not waited for, because only the return of RunStream interrupts RecvMsg
-	s.end(s.watch())
+	s.end(s.waitForEnd())
 	s.mu.Lock()
 	s.work.Broadcast()
 	s.room.Broadcast()
@@ -99,8 +99,8 @@ func (s *itemStream) hangUp() {
 	}
 }
 
-// watch returns when the stream has ended, or its credential is revoked.
-func (s *itemStream) watch() (err error) {
+// waitForEnd returns when the stream has ended, or its credential is revoked.
+func (s *itemStream) waitForEnd() (err error) {
 	for at := uint64(0); err == nil; {
 		if at, err = s.pipeline.cfg.Vault.Control.NextRestriction(s.ctx, at); err == nil {
 			err = s.pipeline.door.known(s.who)
@@ -207,30 +207,30 @@ func (s *itemStream) recruit() {
 	}
 }
 
-// step records progress, and arranges for another worker to take over the remaining work if this step is slow. A worker calls it before it
-// unlocks mu for an operation that may take long.
-func (s *itemStream) step(slow bool) {
+// noteStep records progress, and arranges for another worker to take over the remaining work if this step is slow. A worker calls it before
+// it unlocks mu for an operation that may take long.
+func (s *itemStream) noteStep(slow bool) {
 	if s.steps++; slow {
 		s.recruit()
 	}
 	if s.timer == nil && (len(s.queue) > 0 || len(s.out.replies) > 0) {
-		s.looked, s.timer = s.steps, time.AfterFunc(maxAnswerWait, s.look)
+		s.stepsAtLastCheck, s.timer = s.steps, time.AfterFunc(maxAnswerWait, s.recruitIfStalled)
 	}
 }
 
-// look runs on the timer. It recruits a worker if work is left and no step has begun since the timer last fired.
-func (s *itemStream) look() {
+// recruitIfStalled runs on the timer. It recruits a worker if work is left and no step has begun since the timer last fired.
+func (s *itemStream) recruitIfStalled() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ctx.Err() != nil || !s.runnable() && !s.sendable() {
 		s.timer = nil
 		return
 	}
-	if s.steps == s.looked {
+	if s.steps == s.stepsAtLastCheck {
 		s.slow = true
 		s.recruit()
 	}
-	s.looked = s.steps
+	s.stepsAtLastCheck = s.steps
 	s.timer.Reset(maxAnswerWait)
 }
 
@@ -241,10 +241,10 @@ func (s *itemStream) runNext() {
 		s.room.Signal()
 	}
 	s.running++
-	s.step(s.slow || onCurve(item))
+	s.noteStep(s.slow || needsCurveOperation(item))
 	s.mu.Unlock()
 	began := time.Now()
-	reply, released, _ := s.alone(s.ctx, item) // the reply has the error
+	reply, released, _ := s.runAsRequest(s.ctx, item) // the reply has the error
 	size, took := replySize(reply), time.Since(began)
 	s.mu.Lock()
 	s.running--
@@ -264,12 +264,12 @@ func replySize(r *vaultpb.ItemReply) int {
 func (s *itemStream) send() {
 	out := s.out.take()
 	s.sending = true
-	s.step(s.slow)
+	s.noteStep(s.slow)
 	s.mu.Unlock()
 	message := &call{visitor: s.outer.visitor, reply: replyOf(out.replies)}
 	message.released = make([]guard.Released, 0, len(out.replies))
 	for i, released := range out.released {
-		if allowed(released) {
+		if stillAllowed(released) {
 			message.released = append(message.released, released...)
 		} else { // only this item fails; the later check at the socket would have to close the whole connection
 			out.replies[i] = vaultpb.FailedItem(out.replies[i].GetId(), errRecalled)
@@ -295,8 +295,8 @@ func (a *answers) take() answers {
 	return taken
 }
 
-// allowed reports whether the guard still allows results that have waited, because a key may have been stopped meanwhile.
-func allowed(released []guard.Released) bool {
+// stillAllowed reports whether the guard still allows results that have waited, because a key may have been stopped meanwhile.
+func stillAllowed(released []guard.Released) bool {
 	for i := range released {
 		if released[i].Again() != nil {
 			return false

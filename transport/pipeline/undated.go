@@ -7,8 +7,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// undated reports whether the request of a method, given by its full name, has no date at any depth. checkDates can skip it then.
-func undated(method string) bool {
+// requestHasNoDate reports whether the request of a method, given by its full name, has no date at any depth. checkDates can skip it then.
+func requestHasNoDate(method string) bool {
 	found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(method[1:], "/", ".")))
 	m, ok := found.(protoreflect.MethodDescriptor)
 	return err == nil && ok && !hasDate(m.Input(), map[protoreflect.FullName]bool{})

@@ -14,7 +14,7 @@ func TestOnlyRequestsWithoutDatesSkipTheirCheck(t *testing.T) {
 		vaultpb.Keys_ImportKey_FullMethodName: false, // in a nested message
 		"/unknown.Service/Method":             false,
 	} {
-		if undated(method) != want {
+		if requestHasNoDate(method) != want {
 			t.Errorf("undated(%s) is %v", method, !want)
 		}
 	}

@@ -7459,7 +7459,7 @@ type UpdateClassRequest struct {
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Class         *Class                 `protobuf:"bytes,2,opt,name=class,proto3" json:"class,omitempty"`        // the complete new definition
 	Revision      uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"` // if not 0, the call is refused if the class has changed since this revision
-	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`      // required to loosen the controls that fsm.Loosens lists
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`      // required to loosen the controls that fsm.ReasonSufficesToLower lists
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

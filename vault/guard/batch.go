@@ -61,8 +61,8 @@ func (in *group) add(item int, bytes uint64) {
 	in.items = append(in.items, span{item, 1})
 }
 
-// errApart means that a conditional grant now applies, so a decision about one use says nothing about the other uses.
-var errApart = errors.New("the uses of the batch must be decided one by one")
+// errDecideSeparately means that a conditional grant now applies, so a decision about one use says nothing about the other uses.
+var errDecideSeparately = errors.New("the uses of the batch must be decided one by one")
 
 // hold keeps a use for Batch.Release, and reports whether it did. It does not if the request has no Batch, or if
 // the use cannot share a decision and a record with other uses.
@@ -165,11 +165,11 @@ func (b *Batch) Release(ctx context.Context) (withheld []int) {
 	return slices.Compact(withheld)
 }
 
-// outgrown returns an error if a result must be withheld because the deciding check has conditions or approvals
+// checkStillCovered returns an error if a result must be withheld because the deciding check has conditions or approvals
 // that the result was not made under.
-func (r *Request) outgrown(sel *Selected) error {
+func (r *Request) checkStillCovered(sel *Selected) error {
 	if r.count > 1 && sel.conditional {
-		return errApart
+		return errDecideSeparately
 	}
 	return r.unapproved(sel)
 }

@@ -69,7 +69,7 @@ func (r *Released) Again() error {
 	req.Version = r.version
 	v, err := g.check(req, lease.Lease.ValidSurely)
 	if err == nil {
-		err = req.outgrown(&v.sel)
+		err = req.checkStillCovered(&v.sel)
 	}
 	if err != nil {
 		return err

@@ -370,7 +370,7 @@ func (g *Guard) decide(s *fsm.State, req Request) (Selected, error) {
 	if !p.Allowed {
 		return Selected{}, refusal(p, *k, *v)
 	}
-	if err := req.outdated(s); err != nil {
+	if err := req.checkWalletRulesUnchanged(s); err != nil {
 		return Selected{}, err
 	}
 	if p.Exception && (g.cfg.Except == nil || policy.Authorize(s, req.Caller, exception, on) != nil) {

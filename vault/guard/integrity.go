@@ -17,8 +17,8 @@ import (
 const (
 	// maxDamaged bounds the versions that a node remembers as damaged. The alert names only a few.
 	maxDamaged = 1000
-	// faultShown is how long a failed check is reported. Clients move to another node, so the failure would otherwise go unnoticed.
-	faultShown = 24 * time.Hour
+	// faultReportPeriod is how long a failed check is reported. Clients move to another node, so the failure would otherwise go unnoticed.
+	faultReportPeriod = 24 * time.Hour
 	// faultsLoggedEvery keeps a damaged master, which fails most calls, from filling the log.
 	faultsLoggedEvery = time.Second
 
@@ -73,7 +73,7 @@ func (i id) find(s *fsm.State) (*fsm.Key, *fsm.KeyVersion) {
 func (g *Guard) Fault() string {
 	g.integrity.mu.Lock()
 	defer g.integrity.mu.Unlock()
-	if g.integrity.fault == "" || time.Since(g.integrity.faultAt) >= faultShown {
+	if g.integrity.fault == "" || time.Since(g.integrity.faultAt) >= faultReportPeriod {
 		return ""
 	}
 	return g.integrity.fault + ", last at " + g.integrity.faultAt.UTC().Format(time.RFC3339)

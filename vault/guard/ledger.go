@@ -17,7 +17,7 @@ type ledger struct {
 	mu       sync.Mutex
 	accounts map[accountID]*account
 	tallies  map[accountID]*tally
-	// recovered has the uses from before a restart, until weighRecovered has looked at them.
+	// recovered has the uses from before a restart, until applyRecoveredUses has looked at them.
 	recovered map[accountID][]usage.LastUse
 
 	repaying  turn // held while loans are reported
@@ -200,7 +200,7 @@ func (g *Guard) refill(a *account) {
 		if !a.busy.try() {
 			return // somebody waits for more already
 		}
-		defer a.busy.release()
+		defer a.busy.unlock()
 		a.refills.Add(1)
 		if err := g.reserve(ctx, a, fsm.Amount{}); err != nil {
 			a.dry.Store(true)

@@ -41,8 +41,8 @@ func (n *loan) reduce(by int32) {
 	}
 }
 
-// idled counts a sweep, and reports whether the loan has been unused for long enough to be reported.
-func (n *loan) idled() bool {
+// countIdleSweep counts a sweep, and reports whether the loan has been unused for long enough to be reported.
+func (n *loan) countIdleSweep() bool {
 	if owed := n.owed.Load(); owed != n.before || owed <= 0 {
 		n.before, n.idle = owed, 0
 		return false
@@ -87,7 +87,7 @@ func (g *Guard) repay(ctx context.Context, due func(*loan) bool, report func(con
 	if err := g.ledger.repaying.take(ctx); err != nil {
 		return err
 	}
-	defer g.ledger.repaying.release()
+	defer g.ledger.repaying.unlock()
 	all := g.ledger.debts(due)
 	slices.SortFunc(all, func(a, b debt) int { return cmp.Compare(a.id.key, b.id.key) }) // see recordUses
 	for debts := range slices.Chunk(all, maxItems) {

@@ -39,7 +39,7 @@ func (b borrower) idle(period time.Duration, report func(context.Context, fsm.Co
 	return err
 }
 
-func (b borrower) told(wanted uint64, when string) {
+func (b borrower) wantReported(wanted uint64, when string) {
 	b.t.Helper()
 	s := b.machine.State()
 	if got := s.Ledger().Uses(*s.KeyRecord("aes")).Versions[0].Encryptions; got != wanted {
@@ -51,20 +51,20 @@ func TestAFewEncryptionsAreReportedOnce(t *testing.T) {
 	b := newBorrower(t)
 	b.encrypt(3)
 	want(t, b.idle(9*time.Minute, b.say), nil)
-	b.told(0, "while the key may be used again")
+	b.wantReported(0, "while the key may be used again")
 	want(t, b.idle(2*time.Minute, func(ctx context.Context, cmd fsm.Command) error {
 		if _, is := cmd.(fsm.ReturnUse); is {
 			b.encrypt(2)
 		}
 		return b.say(ctx, cmd)
 	}), nil)
-	b.told(3, "after a pause")
+	b.wantReported(3, "after a pause")
 	want(t, b.idle(time.Hour, b.say), nil)
-	b.told(5, "with those made during the report")
+	b.wantReported(5, "with those made during the report")
 	b.encrypt(4) // the version was forgotten meanwhile
 	for range 2 {
 		want(t, b.guard.Return(t.Context(), b.say), nil)
-		b.told(9, "after a stop")
+		b.wantReported(9, "after a stop")
 	}
 	if b.reserved != 0 || len(b.later) != 0 {
 		t.Error("a block was reserved for a few encryptions")
@@ -93,5 +93,5 @@ func TestCreditIsNotRenewedWithoutAReport(t *testing.T) {
 		t.Errorf("%d encryptions were made on a credit of %d", got, fsm.GCMCredit)
 	}
 	want(t, b.guard.Return(t.Context(), b.say), nil)
-	b.told(fsm.GCMCredit, "after a stop")
+	b.wantReported(fsm.GCMCredit, "after a stop")
 }

@@ -34,10 +34,10 @@ func (t *tally) noteUse(s *fsm.State, op fsm.Action, who fsm.Actor, chosen *fsm.
 		advance(&t.rewrapped, int64(at))
 	}
 	if v.Version == k.Primary && v.State == fsm.StateActive {
-		t.calledBy("") // its callers take turns, and naming each would allocate
+		t.setCaller("") // its callers take turns, and naming each would allocate
 	} else {
-		t.calledBy(who)
-		urgent = urgent || s.Schedule().Outlives(k, v, at)
+		t.setCaller(who)
+		urgent = urgent || s.Schedule().ReadWouldKeep(k, v, at)
 	}
 	t.note(int64(at))
 	if urgent {
@@ -48,8 +48,8 @@ func (t *tally) noteUse(s *fsm.State, op fsm.Action, who fsm.Actor, chosen *fsm.
 // isWrite reports whether an operation protects new data. An issuer's old versions sign revocation data, which does not count as new data.
 func isWrite(s *fsm.State, op fsm.Action, k *fsm.Key) bool { return s.Originates(op) && k.Issues == "" }
 
-// calledBy remembers the latest caller. It stores a copy, because a pointer into a decision would keep the key's record in memory.
-func (t *tally) calledBy(who fsm.Actor) {
+// setCaller remembers the latest caller. It stores a copy, because a pointer into a decision would keep the key's record in memory.
+func (t *tally) setCaller(who fsm.Actor) {
 	if t.caller() != who {
 		t.by.Store(new(who))
 	}
@@ -67,8 +67,8 @@ func (t *tally) followsRewrap(s *fsm.State, id accountID) bool {
 	if t.wrote.Load() == 0 {
 		return false
 	}
-	told, _ := s.Ledger().Record(id.key).Version(id.version)
-	return told.LastRewrap.After(told.LateWrite)
+	reported, _ := s.Ledger().Record(id.key).Version(id.version)
+	return reported.LastRewrap.After(reported.LateWrite)
 }
 
 // notePublic adds an operation with a public key to the ledger if it shows that the version is needed. An encryption does, because only the
@@ -86,9 +86,9 @@ func (l *ledger) remember(use usage.LastUse) {
 	l.recovered[id] = append(l.recovered[id], use)
 }
 
-// weighRecovered adds the evidence of a version's uses from before a restart to its tally. It keeps those uses until the state
+// applyRecoveredUses adds the evidence of a version's uses from before a restart to its tally. It keeps those uses until the state
 // is as new as they are, because an older state may lack the version's replacement. The caller must hold l.mu.
-func (l *ledger) weighRecovered(s *fsm.State, id accountID, t *tally) {
+func (l *ledger) applyRecoveredUses(s *fsm.State, id accountID, t *tally) {
 	uses := l.recovered[id]
 	if len(uses) == 0 {
 		return
@@ -108,29 +108,29 @@ func (l *ledger) weighRecovered(s *fsm.State, id accountID, t *tally) {
 	if s.FeatureLevel() < fsm.FinishedLevel || k == nil || k.ReplacedAt(id.version).IsZero() {
 		return
 	}
-	told, _ := s.Ledger().Record(id.key).Version(id.version)
+	reported, _ := s.Ledger().Record(id.key).Version(id.version)
 	for _, use := range uses {
 		switch op, at := fsm.Action(use.Action), fsm.TimeOf(use.Time); {
-		case isWrite(s, op, k) && unreportedLateWrite(s, k, told, use):
+		case isWrite(s, op, k) && unreportedLateWrite(s, k, reported, use):
 			advance(&t.wrote, int64(max(at, k.ReplacedAt(id.version)+1)))
 			t.urgent.Store(true)
-		case op == fsm.OpRewrap && s.FeatureLevel() >= fsm.KeptLevel && at.After(max(told.LastRewrap, k.ReplacedAt(id.version))):
+		case op == fsm.OpRewrap && s.FeatureLevel() >= fsm.KeptLevel && at.After(max(reported.LastRewrap, k.ReplacedAt(id.version))):
 			advance(&t.rewrapped, int64(at))
 		}
 	}
-	if fsm.TimeOf(latest.Time).After(told.LastUsed) {
+	if fsm.TimeOf(latest.Time).After(reported.LastUsed) {
 		if t.caller() == "" { // otherwise this process has seen a later caller
-			t.calledBy(fsm.Actor(latest.Principal))
+			t.setCaller(fsm.Actor(latest.Principal))
 		}
 		t.urgent.Store(true)
 	}
 }
 
 // unreportedLateWrite reports whether a write in the usage log came after its version's replacement, and the cluster does not know of it.
-func unreportedLateWrite(s *fsm.State, k *fsm.Key, told fsm.VersionUse, write usage.LastUse) bool {
+func unreportedLateWrite(s *fsm.State, k *fsm.Key, reported fsm.VersionUse, write usage.LastUse) bool {
 	n, at := fsm.Version(write.Of.Version), fsm.TimeOf(write.Time)
 	replaced := k.ReplacedAt(n)
-	if at.After(told.LastUsed) {
+	if at.After(reported.LastUsed) {
 		// If the clock was slow, the log index decides. Unless the next version is still waiting to be activated, it had
 		// replaced version n by the index of its last change.
 		next := k.VersionRecord(n + 1)

@@ -93,7 +93,7 @@ func (r reporter) readElsewhere() {
 	want(r.t, r.say(r.t.Context(), fsm.RecordUse{Node: "n1", Versions: []fsm.UsedVersion{read}}), nil)
 }
 
-func (r reporter) skips(wanted bool) {
+func (r reporter) wantSkipped(wanted bool) {
 	r.t.Helper()
 	at := r.machine.State().Schedule().UnmovedWrite(r.key(), r.key().VersionRecord(1))
 	if at.IsZero() == wanted {
@@ -108,27 +108,27 @@ func TestALateWriteIsReported(t *testing.T) {
 		if used := r.sweep(); used.By != r.bob.ID {
 			r.t.Errorf("the report does not name the caller: %+v", used)
 		}
-		r.skips(true)
+		r.wantSkipped(true)
 		r.call(fsm.OpRewrap, nil)
 		r.collect()
-		r.skips(false)
+		r.wantSkipped(false)
 		r.call(fsm.OpEncrypt, nil)
 		r.sweep()
-		r.skips(true)
+		r.wantSkipped(true)
 	})
 	withReporter(t, "when the version is primary again", func(r reporter) {
 		r.rotate()
 		r.apply(fsm.UpdateKey{Name: "k", Revision: r.key().Revision, Primary: 1})
 		r.call(fsm.OpEncrypt, nil)
 		r.sweep()
-		r.skips(true)
+		r.wantSkipped(true)
 	})
 	withReporter(t, "with a slow clock", func(r reporter) {
 		r.skew.Store(int64(-time.Minute))
 		r.rotate()
 		r.call(fsm.OpEncrypt, nil)
 		r.sweep()
-		r.skips(true)
+		r.wantSkipped(true)
 	})
 	withReporter(t, "unless a rotation overtook the call", func(r reporter) {
 		r.between = r.rotate
@@ -156,11 +156,11 @@ func TestARewrapIsNotDropped(t *testing.T) {
 			r.sweep()
 			r.call(fsm.OpRewrap, nil)
 			meanwhile(r)
-			r.skips(true)
+			r.wantSkipped(true)
 			if used := r.collect(); used.By != r.bob.ID {
 				r.t.Errorf("the report does not name the caller: %+v", used)
 			}
-			r.skips(false)
+			r.wantSkipped(false)
 		})
 	}
 }
@@ -195,7 +195,7 @@ func TestARestartTakesTheOperationFromTheUsageLog(t *testing.T) {
 			c.before(r)
 			r = r.crash()
 			r.sweep()
-			r.skips(c.skips)
+			r.wantSkipped(c.skips)
 		})
 	}
 	withReporter(t, "a reported call that a rotation overtook", func(r reporter) {
@@ -207,7 +207,7 @@ func TestARestartTakesTheOperationFromTheUsageLog(t *testing.T) {
 		r.sweep()
 		r = r.crash()
 		r.sweep()
-		r.skips(false)
+		r.wantSkipped(false)
 	})
 	withReporter(t, "the caller", func(r reporter) {
 		r.rotate()

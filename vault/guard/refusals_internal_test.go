@@ -48,7 +48,7 @@ func TestACallerWhoStopsWaitingTakesNoTurn(t *testing.T) {
 		call func() error
 	}{
 		"reserving": {&a.busy, func() error { return g.fund(ctx, a, oneOperation) }},
-		"repaying":  {&g.ledger.repaying, func() error { return g.repay(ctx, (*loan).idled, nil) }},
+		"repaying":  {&g.ledger.repaying, func() error { return g.repay(ctx, (*loan).countIdleSweep, nil) }},
 		"recording": {&g.ledger.recording, func() error { return g.recordUses(ctx, func() []fsm.UsedVersion { return nil }, nil) }},
 	} {
 		if err := c.call(); err != nil || !c.turn.try() {

@@ -65,7 +65,7 @@ func (g *Guard) release(ctx context.Context, req Request, first verdict, c charg
 func (g *Guard) decideLast(ctx context.Context, req Request, first verdict, c charge) (verdict, error) {
 	v, err := g.checkAgain(ctx, req, first)
 	if err == nil {
-		err = req.outgrown(&v.sel)
+		err = req.checkStillCovered(&v.sel)
 	}
 	if err == nil && !g.covers(c, v) {
 		err = errVoid

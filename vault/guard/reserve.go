@@ -17,7 +17,7 @@ func (g *Guard) fund(ctx context.Context, a *account, need fsm.Amount) error {
 	if err := a.busy.take(ctx); err != nil {
 		return err
 	}
-	defer a.busy.release()
+	defer a.busy.unlock()
 	s := g.cfg.State()
 	if b := a.block.Load(); b != nil && g.ledger.usable(s, a, b) && b.has(need) {
 		return nil

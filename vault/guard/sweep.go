@@ -34,7 +34,7 @@ func (g *Guard) Sweep(ctx context.Context, now time.Time, report func(context.Co
 	s := g.cfg.State()
 	g.decisions.dropOutdated(s)
 	recorded := g.recordUses(ctx, func() []fsm.UsedVersion { return g.ledger.due(s, now) }, report)
-	return errors.Join(recorded, g.giveBack(ctx, g.ledger.idle(s), report), g.repay(ctx, (*loan).idled, report))
+	return errors.Join(recorded, g.giveBack(ctx, g.ledger.idle(s), report), g.repay(ctx, (*loan).countIdleSweep, report))
 }
 
 // Return gives back every block, and tells all counts: this node seals or ends.
@@ -56,7 +56,7 @@ func (g *Guard) recordUses(ctx context.Context, take func() []fsm.UsedVersion, r
 	if err := g.ledger.recording.take(ctx); err != nil {
 		return err
 	}
-	defer g.ledger.recording.release()
+	defer g.ledger.recording.unlock()
 	due := take()
 	// In the state's order, an entry makes each node copy a few leaves of its tree, and not one for every key.
 	slices.SortFunc(due, func(a, b fsm.UsedVersion) int { return cmp.Compare(a.Key, b.Key) })
@@ -75,7 +75,7 @@ func (g *Guard) recordUses(ctx context.Context, take func() []fsm.UsedVersion, r
 func (l *ledger) due(s *fsm.State, now time.Time) []fsm.UsedVersion {
 	stale := fsm.TimeOf(now.Add(-recordEvery))
 	return walk(&l.mu, l.tallies, func(id accountID, t *tally) (fsm.UsedVersion, bool) {
-		l.weighRecovered(s, id, t)
+		l.applyRecoveredUses(s, id, t)
 		if t.urgent.Load() || t.followsRewrap(s, id) {
 			return t.tell(s, id), true
 		}
@@ -130,7 +130,7 @@ func (t *tally) tell(s *fsm.State, id accountID) fsm.UsedVersion {
 // untold are the versions with uses that nobody has been told of.
 func (l *ledger) untold(s *fsm.State) []fsm.UsedVersion {
 	return walk(&l.mu, l.tallies, func(id accountID, t *tally) (fsm.UsedVersion, bool) {
-		if l.weighRecovered(s, id, t); t.pending() {
+		if l.applyRecoveredUses(s, id, t); t.pending() {
 			return t.tell(s, id), true
 		}
 		return fsm.UsedVersion{}, false
@@ -147,7 +147,7 @@ func (l *ledger) untoldOf(s *fsm.State, k *fsm.Key) (all []fsm.UsedVersion) {
 		if t == nil {
 			continue
 		}
-		if l.weighRecovered(s, id, t); t.pending() {
+		if l.applyRecoveredUses(s, id, t); t.pending() {
 			all = append(all, t.tell(s, id))
 		}
 	}
@@ -197,7 +197,7 @@ func (l *ledger) idle(s *fsm.State) []*account {
 			return true
 		case a.id.version != 0:
 			return a.idle >= idleBoundSweeps
-		case spent > 0 && s.Ledger().Unsettled(a.id.key): // the alert about the limit waits for this report
+		case spent > 0 && s.Ledger().MayHaveCrossedLimit(a.id.key): // the alert about the limit waits for this report
 			return true
 		default:
 			return a.idle >= idleSweeps || a.idle >= 1 && left(&b.reservedOperations, &b.spentOperations) == 0
@@ -212,7 +212,7 @@ func (l *ledger) take(match func(*account) bool) []*account {
 			return nil, false
 		}
 		if !match(a) {
-			a.busy.release()
+			a.busy.unlock()
 			return nil, false
 		}
 		return a, true
@@ -223,7 +223,7 @@ func (l *ledger) take(match func(*account) bool) []*account {
 func (g *Guard) giveBack(ctx context.Context, taken []*account, report func(context.Context, fsm.Command) error) error {
 	defer func() {
 		for _, a := range taken {
-			a.busy.release()
+			a.busy.unlock()
 		}
 	}()
 	var failed error

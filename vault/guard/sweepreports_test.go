@@ -49,8 +49,8 @@ func (r rotated) keeping(used *fsm.UsedVersion) func(context.Context, fsm.Comman
 	}
 }
 
-// reports sweeps after a pause, and checks the times of the use and of the write that the node reports. Zero means none.
-func (r rotated) reports(after time.Duration, at, wroteAt fsm.Time) {
+// wantSweepReport sweeps after a pause, and checks the times of the use and of the write that the node reports. Zero means none.
+func (r rotated) wantSweepReport(after time.Duration, at, wroteAt fsm.Time) {
 	r.t.Helper()
 	time.Sleep(after)
 	var used fsm.UsedVersion
@@ -104,7 +104,7 @@ func TestWhichUsesAreReportedAsLateWrites(t *testing.T) {
 				r := newRotated(t, c.level, alg, c.issues)
 				time.Sleep(time.Second)
 				at := r.call(c.op, c.version)
-				r.reports(time.Second, at, timeIf(c.write, at))
+				r.wantSweepReport(time.Second, at, timeIf(c.write, at))
 			})
 		})
 	}
@@ -120,18 +120,18 @@ func timeIf(applies bool, at fsm.Time) fsm.Time {
 func TestALateWriteIsReportedAtOnceAndThenOnceInAPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRotated(t, fsm.FeatureLevel, hsm.HMACSHA256, "")
-		r.reports(time.Second, r.call(fsm.OpVerifyMAC, 1), 0)
+		r.wantSweepReport(time.Second, r.call(fsm.OpVerifyMAC, 1), 0)
 		r.call(fsm.OpVerifyMAC, 1)
-		r.reports(time.Second, 0, 0)
+		r.wantSweepReport(time.Second, 0, 0)
 		at := r.call(fsm.OpMAC, 1)
-		r.reports(time.Second, at, at)
+		r.wantSweepReport(time.Second, at, at)
 		at = r.call(fsm.OpMAC, 1)
-		r.reports(time.Second, 0, 0)
+		r.wantSweepReport(time.Second, 0, 0)
 
 		// A later read, which the cluster knows of, says nothing about that write.
 		read := fsm.UsedVersion{Key: r.key().ID, Version: 1, At: fsm.TimeOf(time.Now())}
 		want(t, r.say(t.Context(), fsm.RecordUse{Node: "n1", Versions: []fsm.UsedVersion{read}}), nil)
-		r.reports(fsm.LastUseWithin, at, at)
+		r.wantSweepReport(fsm.LastUseWithin, at, at)
 	})
 }
 
@@ -139,9 +139,9 @@ func TestALateWriteIsReportedAtOnceAndThenOnceInAPeriod(t *testing.T) {
 func TestTheNextSweepWithdrawsASignOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRotated(t, fsm.FeatureLevel, hsm.HMACSHA256, "")
-		r.reports(time.Second, r.call(fsm.OpVerifyMAC, 1), 0)
+		r.wantSweepReport(time.Second, r.call(fsm.OpVerifyMAC, 1), 0)
 		r.apply(fsm.SignOff{Name: "k", Below: 2})
-		r.reports(time.Second, r.call(fsm.OpVerifyMAC, 1)+1, 0)
+		r.wantSweepReport(time.Second, r.call(fsm.OpVerifyMAC, 1)+1, 0)
 		if v := r.key().VersionRecord(1); v.SignOff.WithdrawnFor != fsm.BecauseUsed {
 			t.Errorf("the sign-off is %+v", v.SignOff)
 		}
@@ -168,7 +168,7 @@ func TestWhichUsesOfAPublicKeyAreReported(t *testing.T) {
 				time.Sleep(time.Second)
 				at := fsm.TimeOf(time.Now())
 				r.guard.CountPublic(t.Context(), r.admin, c.op, guard.Selected{Key: r.key(), Version: r.key().VersionRecord(1)})
-				r.reports(time.Second, timeIf(c.use, at), timeIf(c.write, at))
+				r.wantSweepReport(time.Second, timeIf(c.use, at), timeIf(c.write, at))
 			})
 		})
 	}
@@ -191,10 +191,10 @@ func TestAnUnreportedWriteBeforeARestartIsReported(t *testing.T) {
 				time.Sleep(time.Second)
 				at := r.call(fsm.OpMAC, c.version)
 				if c.reported {
-					r.reports(time.Second, at, at)
+					r.wantSweepReport(time.Second, at, at)
 				}
 				r.restart()
-				r.reports(time.Second, timeIf(!c.reported, at), timeIf(c.write, at))
+				r.wantSweepReport(time.Second, timeIf(!c.reported, at), timeIf(c.write, at))
 			})
 		})
 	}
@@ -219,6 +219,6 @@ func TestAUseOfAnUnknownKeyIsNoWrite(t *testing.T) {
 		at := r.call(fsm.OpVerifyMAC, 1)
 		r.restart()
 		r.guard.Config().State = newNode(t).machine.State
-		r.reports(time.Second, at, 0)
+		r.wantSweepReport(time.Second, at, 0)
 	})
 }

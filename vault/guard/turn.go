@@ -50,7 +50,7 @@ func (t *turn) take(ctx context.Context) error {
 	}
 }
 
-func (t *turn) release() {
+func (t *turn) unlock() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.held = false; t.queue != nil {

@@ -24,10 +24,10 @@ func TestATurnHasOneHolder(t *testing.T) {
 			if synctest.Wait(); len(taken) > 0 {
 				t.Fatalf("%s: take did not wait", when)
 			}
-			if one.release(); one.try() || <-taken != nil {
+			if one.unlock(); one.try() || <-taken != nil {
 				t.Fatalf("%s: the waiter was not next", when)
 			}
-			one.release()
+			one.unlock()
 		}
 	})
 }

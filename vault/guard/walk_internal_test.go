@@ -78,7 +78,7 @@ func BenchmarkSweepDelay(b *testing.B) {
 			t.note(now.UnixMilli())
 		}
 		l.due(state, now)
-		l.debts((*loan).idled)
+		l.debts((*loan).countIdleSweep)
 	}
 	done.Store(true)
 	user.Wait()

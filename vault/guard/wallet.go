@@ -11,13 +11,14 @@ import (
 // ErrRulesChanged means that a wallet's rules have changed since they allowed the signature. The request must be decided again.
 var ErrRulesChanged = errors.New("the wallet's rules have changed: try again")
 
-// outdated withholds a wallet's signature if the wallet's rules have changed since they allowed it. A tightening thus works like a
-// revocation: after it is acknowledged, no signature leaves that only the old rules allowed, even if the signature was committed before.
-func (r Request) outdated(s *fsm.State) error {
+// checkWalletRulesUnchanged withholds a wallet's signature if the wallet's rules have changed since they allowed it. A tightening thus
+// works like a revocation: after it is acknowledged, no signature leaves that only the old rules allowed, even if the signature was
+// committed before.
+func (r Request) checkWalletRulesUnchanged(s *fsm.State) error {
 	if r.Rules == 0 {
 		return nil
 	}
-	if w := s.Wallets().Of(r.Name); w == nil || w.Decided() != r.Rules {
+	if w := s.Wallets().Of(r.Name); w == nil || w.LastRestricted() != r.Rules {
 		return fmt.Errorf("%w: %w", ErrUnavailable, ErrRulesChanged)
 	}
 	return nil
@@ -25,10 +26,10 @@ func (r Request) outdated(s *fsm.State) error {
 
 // RecordRefusal writes to the usage log a use that a wallet's rules refused before the guard was asked.
 func (g *Guard) RecordRefusal(ctx context.Context, req Request, why error) {
-	g.refused(ctx, req, byRules{why})
+	g.refused(ctx, req, walletRefusal{why})
 }
 
-// byRules wraps a refusal by a wallet's rules, so that the guard records it as an ErrKeyState with its original text.
-type byRules struct{ error }
+// walletRefusal wraps a refusal by a wallet's rules, so that the guard records it as an ErrKeyState with its original text.
+type walletRefusal struct{ error }
 
-func (byRules) Is(target error) bool { return target == ErrKeyState }
+func (walletRefusal) Is(target error) bool { return target == ErrKeyState }

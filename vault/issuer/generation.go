@@ -67,7 +67,7 @@ func generationBefore(s *fsm.State, name fsm.KeyName, spki []byte) (*generation,
 	if len(g.ca.Chains) == 0 {
 		return nil, nil //nolint:nilnil // a first certificate has no predecessor
 	}
-	g.chain, _ = s.Issuers().Coming(name)
+	g.chain, _ = s.Issuers().NextChain(name)
 	for _, c := range g.ca.Chains {
 		if len(spki) > 0 && bytes.Equal(s.KeyRecord(name).VersionRecord(c.Version).PublicKey, spki) {
 			g.chain = c

@@ -43,7 +43,7 @@ func (i Issuer) replacementWarnings() (all []string) {
 	if ca.AddressesOpen() {
 		all = append(all, openAddressesWarning(string(i.Key)))
 	}
-	all = append(all, policy.Lockouts(i.State, i.Record, ca.Now)...)
+	all = append(all, policy.LockoutWarnings(i.State, i.Record, ca.Now)...)
 	if end, due := ca.RootEnding(); due {
 		all = append(all, fmt.Sprintf("the root certificate of %s can be used until %s; see: conclave help ca-root",
 			i.Key, end.Format(time.DateOnly)))

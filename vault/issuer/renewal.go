@@ -20,7 +20,7 @@ func (k *Keeper) OrderRenewal(
 	if err != nil {
 		return Issuer{}, err
 	}
-	chain, _ := i.State.Issuers().Coming(name)
+	chain, _ := i.State.Issuers().NextChain(name)
 	if parent := i.State.Issuers().ParentOf(chain); parent != "" {
 		if err := k.plane.Authorize(ctx, c, fsm.OpIssueCA, i.State.OfKey(parent)); err != nil {
 			return Issuer{}, fmt.Errorf("renewing under %s: %w", parent, err)

@@ -104,7 +104,7 @@ func (c kmipClient) seniority(g *fsm.Grant) uint64 {
 	}
 }
 
-func (c kmipClient) use(g *fsm.Grant) folderUse {
+func (c kmipClient) folderUseOf(g *fsm.Grant) folderUse {
 	switch creates := c.gives(g, fsm.ActionCreateObject); {
 	case creates && g.Scope == c.own:
 		return createsInOwnFolder
@@ -130,7 +130,7 @@ func (c kmipClient) ranks(actions []fsm.Action) map[fsm.Scope]folderRank {
 		if !c.gives(g, actions...) {
 			continue
 		}
-		rank := folderRank{c.seniority(g), c.use(g)}
+		rank := folderRank{c.seniority(g), c.folderUseOf(g)}
 		if _, byClass := g.Scope.Class(); byClass || g.Scope == fsm.Everything {
 			withoutPath = min(withoutPath, rank.seniority)
 		} else if best, seen := ranks[g.Scope]; !seen || rank.compare(best) < 0 {

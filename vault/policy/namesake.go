@@ -7,9 +7,9 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
-// Namesake explains to a provider's user NAME~N why the grants for NAME do not apply. It is empty for everyone else. It depends only
+// ExplainNamesake explains to a provider's user NAME~N why the grants for NAME do not apply. It is empty for everyone else. It depends only
 // on the caller, so a refusal that includes it reveals nothing about keys.
-func Namesake(s *fsm.State, id fsm.Actor) string {
+func ExplainNamesake(s *fsm.State, id fsm.Actor) string {
 	a := s.Foreign().Vouching(id)
 	if a == nil || a.Provider == nil {
 		return ""

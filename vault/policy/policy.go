@@ -129,7 +129,7 @@ func Decide(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) (condition
 		case !answer.Allowed && answer.wantsFactor:
 			return false, fmt.Errorf("%w: your grant needs a second factor: %s", ErrDenied, fsm.ShowFactor)
 		case !answer.Allowed:
-			if why := Namesake(s, p.ID); why != "" {
+			if why := ExplainNamesake(s, p.ID); why != "" {
 				return false, fmt.Errorf("%w: %s", refusal(d, on), why)
 			}
 			return false, refusal(d, on)

@@ -53,7 +53,7 @@ func Successor(s *fsm.State, k *fsm.Key) (fsm.Chain, bool) {
 func SwitchObstacle(s *fsm.State, k *fsm.Key, next fsm.Chain) string {
 	var lockout lockoutError
 	if errors.As(checkLockout(s, k.Name, next), &lockout) {
-		return fmt.Sprintf("version %d waits, because %v; %s", next.Version, lockout, lockout.wayOn())
+		return fmt.Sprintf("version %d waits, because %v; %s", next.Version, lockout, lockout.advice())
 	}
 	signing, _ := s.Issuers().Signing(k.Name)
 	if byOrder := k.VersionRecord(next.Version).State == fsm.StatePreActive; byOrder && !next.SameRoot(signing) { // of release 0.6
@@ -98,7 +98,7 @@ func renewalObstacle(s *fsm.State, k *fsm.Key, at, now fsm.Time) string {
 	case err == nil:
 		return "it is overdue, and is tried every hour; see conclave status, and the leader's log"
 	case errors.As(err, &lockout):
-		return fmt.Sprintf("%v; %s", err, lockout.wayOn())
+		return fmt.Sprintf("%v; %s", err, lockout.advice())
 	case order.Parent == "":
 		return fmt.Sprintf("%v; %s%s (conclave help ca-replace)", err, manual,
 			suggest.Command("conclave ca create %s --request FILE", k.Name))

@@ -19,8 +19,8 @@ func publicKeys(certificates [][]byte) (all []fsm.Fingerprint) {
 	return all
 }
 
-// lockedOut returns the trust rules and providers that name a CA of the present chain, but no CA of the next chain.
-func lockedOut(s *fsm.State, present, next fsm.Chain) (all []fsm.ForeignAuthority) {
+// lockedOutAuthorities returns the trust rules and providers that name a CA of the present chain, but no CA of the next chain.
+func lockedOutAuthorities(s *fsm.State, present, next fsm.Chain) (all []fsm.ForeignAuthority) {
 	rules := s.Foreign().Authorities()
 	if len(rules) == 0 {
 		return nil
@@ -47,28 +47,28 @@ func (e lockoutError) Error() string {
 	return "the trust rule " + e.rule.Name + " names an intermediate CA and not its root, so it would refuse the clients of the next version"
 }
 
-// wayOn returns the advice to change the rule before the CA changes, so that no login fails.
-func (e lockoutError) wayOn() string {
+// advice returns the advice to change the rule before the CA changes, so that no login fails.
+func (e lockoutError) advice() string {
 	return "add the root, or the next version's certificate, to its --ca file first; see: conclave help ca-logins"
 }
 
 // checkLockout returns a lockoutError if a trust rule or provider would stop trusting the CA once it switches to the next chain.
 func checkLockout(s *fsm.State, name fsm.KeyName, next fsm.Chain) error {
 	present, _ := s.Issuers().Signing(name)
-	if rules := lockedOut(s, present, next); len(rules) > 0 {
+	if rules := lockedOutAuthorities(s, present, next); len(rules) > 0 {
 		return lockoutError{rules[0]}
 	}
 	return nil
 }
 
-// Lockouts returns a warning for each rule that trusts only an earlier version of a CA, although a later version now issues.
-func Lockouts(s *fsm.State, k *fsm.Key, now fsm.Time) (warnings []string) {
+// LockoutWarnings returns a warning for each rule that trusts only an earlier version of a CA, although a later version now issues.
+func LockoutWarnings(s *fsm.State, k *fsm.Key, now fsm.Time) (warnings []string) {
 	signing, _ := s.Issuers().Signing(k.Name)
 	for _, earlier := range s.Issuers().Of(k.Name).Chains {
 		if earlier.Version >= signing.Version || !earlier.NotAfter.After(now) {
 			continue
 		}
-		for _, a := range lockedOut(s, earlier, signing) {
+		for _, a := range lockedOutAuthorities(s, earlier, signing) {
 			warnings = append(warnings, fmt.Sprintf("%s does not trust version %d of %s, which issues now, so logins that depend on its "+
 				"certificates fail; see: conclave help ca-logins", a.Name, signing.Version, k.Name))
 		}
@@ -92,9 +92,9 @@ func RenewalsBlockedBy(s *fsm.State, rule string) (warnings []string) {
 				next = above
 			}
 		}
-		for _, a := range lockedOut(s, present, next) {
+		for _, a := range lockedOutAuthorities(s, present, next) {
 			if obstacle := (lockoutError{a}); a.Name == rule {
-				warnings = append(warnings, fmt.Sprintf("%s cannot switch to a new key: %v; %s", k.Name, obstacle, obstacle.wayOn()))
+				warnings = append(warnings, fmt.Sprintf("%s cannot switch to a new key: %v; %s", k.Name, obstacle, obstacle.advice()))
 			}
 		}
 	}

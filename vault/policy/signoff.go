@@ -33,7 +33,7 @@ func SignOffGrant(s *fsm.State, p Principal, k *fsm.Key) string {
 	}
 	var id string
 	answer := p.Asks(s, fsm.ActionSignOff.Deed(), fsm.Resource{Name: k.Name, Key: k}).Ask(s, func(g *fsm.Grant, misses string) {
-		if !g.Deny && misses == "" && (id == "" || len(s.Approvals().BeyondGrant(g, k)) == 0) {
+		if !g.Deny && misses == "" && (id == "" || len(s.Approvals().NotGivenForGrant(g, k)) == 0) {
 			id = g.ID()
 		}
 	})

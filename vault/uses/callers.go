@@ -98,8 +98,8 @@ func (g UseGap) Reason() string {
 	return fmt.Sprintf("uses %s may be missing (%s)", during, g.Cause)
 }
 
-// unanswered converts the gap for an answer that can list only nodes. If a restore removed the node, the error names the restore.
-func (g UseGap) unanswered(restored fsm.Time) Unanswered {
+// asUnanswered converts the gap for an answer that can list only nodes. If a restore removed the node, the error names the restore.
+func (g UseGap) asUnanswered(restored fsm.Time) Unanswered {
 	if g.Cause == usage.GapRemoved && g.To.Equal(restored.Time()) {
 		return Unanswered{g.Node, errors.New("the cluster was restored or recovered: " + g.Reason())}
 	}
@@ -247,7 +247,7 @@ func (u *Evidence) gaps(s *fsm.State, nodes []nodeSummary, since time.Time) (all
 		until(n.node.ID, usage.GapTruncated, n.node.Anchor.BrokenAt)
 	}
 	for _, g := range removalGaps(s.Cluster().Former, nodes) {
-		if g.reaches(since) {
+		if g.mayHideUsesSince(since) {
 			all = append(all, g)
 		}
 	}

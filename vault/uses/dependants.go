@@ -54,7 +54,7 @@ type VersionFinish struct {
 // FinishOf returns a version's VersionFinish at a time.
 func FinishOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, now fsm.Time) VersionFinish {
 	schedule := s.Schedule()
-	f := VersionFinish{Finish: schedule.Finish(k, v), SignOff: v.SignOff, Undecided: schedule.Undecided(k, v) != nil}
+	f := VersionFinish{Finish: schedule.Finish(k, v), SignOff: v.SignOff, Undecided: schedule.UndecidedEvidence(k, v) != nil}
 	f.Finished = f.Finish.Reached(max(s.Time(), now))
 	if kept := schedule.Kept(k, v); kept != nil {
 		f.KeptFor = kept.Cause
@@ -86,7 +86,7 @@ func dependantsOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord)
 		RecordedSince: v.CreatedAt.Time(), HeldBy: dependence.OfKind(k.Kind()), Earlier: earlierCallers(s, k, v.Version, record),
 		LateWrite: v.WrittenAt, UnmovedWrite: s.Schedule().UnmovedWrite(k, v),
 	}
-	told, _ := s.Ledger().Record(k.ID).Version(v.Version)
+	reported, _ := s.Ledger().Record(k.ID).Version(v.Version)
 	used := d.Overflow
 	var asked usage.Tally
 	for _, c := range d.Callers {
@@ -97,7 +97,7 @@ func dependantsOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord)
 		}
 	}
 	d.LastUsed = used.Last
-	d.lastAsked = max(told.LastAsked, fsm.TimeOf(asked.Last)).Time()
+	d.lastAsked = max(reported.LastAsked, fsm.TimeOf(asked.Last)).Time()
 	d.addGaps(s, k, v, record)
 	for _, c := range k.Copies {
 		if c.Version == v.Version {
@@ -110,9 +110,9 @@ func dependantsOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord)
 	return d
 }
 
-// addAskers adds the refused callers whom the usage summaries lack. The records of misuse name the callers that were refused
+// addRefusedCallers adds the refused callers whom the usage summaries lack. The records of misuse name the callers that were refused
 // during a waiting period. If the reader may not see the latest refused caller, that call is listed with only its time.
-func (d *VersionDependants) addAskers(s *fsm.State, reader policy.Principal, k *fsm.Key) {
+func (d *VersionDependants) addRefusedCallers(s *fsm.State, reader policy.Principal, k *fsm.Key) {
 	if d.lastAsked.IsZero() {
 		return
 	}

@@ -20,10 +20,10 @@ const (
 	// maxDependantLines is the number of lines after which a page ends. A line is a version, a caller, a gap or a
 	// copy, and has at most about 1 KiB.
 	maxDependantLines = 2000
-	// callersTime is how long a node may take to answer before it counts as a gap.
-	callersTime = 3 * time.Second
-	// withinKey is the prefix of the token of a page that continues a key: from:VERSION:NAME.
-	withinKey = "from:"
+	// callersTimeout is how long a node may take to answer before it counts as a gap.
+	callersTimeout = 3 * time.Second
+	// withinKeyPrefix is the prefix of the token of a page that continues a key: from:VERSION:NAME.
+	withinKeyPrefix = "from:"
 )
 
 // Dependants answers what depends on key versions. Every step that ends or narrows a key's use shows this answer.
@@ -131,7 +131,7 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 		fates := s.Schedule().Fates(k, max(s.Time(), fsm.TimeOf(now)))
 		for _, v := range chosen[i] {
 			if lines >= maxDependantLines {
-				page.Next = fmt.Sprintf("%s%d:%s", withinKey, v.Version, k.Name)
+				page.Next = fmt.Sprintf("%s%d:%s", withinKeyPrefix, v.Version, k.Name)
 				return page, nil
 			}
 			d := dependantsOf(s, k, v.KeyVersion, record)
@@ -147,7 +147,7 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 			} else {
 				d.hideNames()
 			}
-			d.addAskers(s, c, k)
+			d.addRefusedCallers(s, c, k)
 			for j, copied := range d.Copies {
 				if !may(fsm.ReadKey) { // an approver
 					d.Copies[j] = fsm.Copy{Version: copied.Version, Cloud: copied.Cloud, At: copied.At}
@@ -162,7 +162,7 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 // callers is Evidence.Callers with a shorter deadline, so that if a node hangs, there is still time to answer with
 // what the other nodes know.
 func (ds *Dependants) callers(ctx context.Context, ids []fsm.KeyID) UseRecord {
-	patience := callersTime
+	patience := callersTimeout
 	if deadline, bounded := ctx.Deadline(); bounded {
 		patience = min(patience, time.Until(deadline)/2)
 	}
@@ -173,7 +173,7 @@ func (ds *Dependants) callers(ctx context.Context, ids []fsm.KeyID) UseRecord {
 
 // keysOf returns the keys of a page. A page that continues a key has only that key, from the returned version on.
 func (ds *Dependants) keysOf(ctx context.Context, c policy.Principal, q DependantsQuery) (SelectedKeys, fsm.Version, error) {
-	rest, continues := strings.CutPrefix(q.Token, withinKey)
+	rest, continues := strings.CutPrefix(q.Token, withinKeyPrefix)
 	if q.Name == "" && !continues {
 		if q.EndingWithin != 0 && len(q.Filter.States) == 0 { // keys that were just destroyed belong in the list
 			for state := fsm.StatePreActive; state <= fsm.StateDestroyedCompromised; state++ {

@@ -20,8 +20,8 @@ const (
 )
 
 const (
-	// handoverTime bounds what a handover adds to a removal. It is a third of the time that a client waits by default.
-	handoverTime = 10 * time.Second
+	// handoverTimeout bounds what a handover adds to a removal. It is a third of the time that a client waits by default.
+	handoverTimeout = 10 * time.Second
 	// inheritEvery is how often a node considers whether others may have summaries that it lacks.
 	inheritEvery = time.Minute
 )
@@ -37,7 +37,7 @@ type handovers struct {
 }
 
 func (h *handovers) answerPeers() {
-	h.plane.BeforeBarrierEnds(h.lead)
+	h.plane.BeforeBarrierEnds(h.startHandover)
 	control.HandleClient(h.plane, kindSummaryPart, h.uses.usage.SummaryPart) // it has callers' names, as a lookup does
 	control.Handle(h.plane, kindInherit, func(ctx context.Context, q inheritQuery) (struct{}, error) {
 		return struct{}{}, h.inherit(ctx, q.Removal)
@@ -56,9 +56,9 @@ func leavingNode(s *fsm.State, index uint64) (fsm.Node, bool) {
 	return fsm.Node{}, false
 }
 
-// lead asks the other nodes to copy the summary of the node that the restriction at index removes. By now that node uses no
+// startHandover asks the other nodes to copy the summary of the node that the restriction at index removes. By now that node uses no
 // key, so its summary is final. It is still a member, so it can be called. silent lists the nodes whose leases had to run out.
-func (h *handovers) lead(ctx context.Context, index uint64, silent []fsm.NodeID) {
+func (h *handovers) startHandover(ctx context.Context, index uint64, silent []fsm.NodeID) {
 	s := h.plane.State()
 	leaving, found := leavingNode(s, index)
 	if !found {
@@ -77,7 +77,7 @@ func (h *handovers) lead(ctx context.Context, index uint64, silent []fsm.NodeID)
 func (h *handovers) askToInherit(ctx context.Context, index uint64, nodes []fsm.Node) error {
 	var asking sync.WaitGroup
 	defer asking.Wait()
-	ctx, cancel := context.WithTimeout(ctx, handoverTime)
+	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
 	results := make(chan error, len(nodes))
 	for _, n := range nodes {
@@ -109,7 +109,7 @@ func (h *handovers) askToInherit(ctx context.Context, index uint64, nodes []fsm.
 
 // inherit copies the summary of the node that the command at an index removes, and the summaries that this leaving node has inherited.
 func (h *handovers) inherit(ctx context.Context, index uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, handoverTime)
+	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
 	s, err := h.plane.Replica.WaitFor(ctx, func(s *fsm.State) bool { return s.Applied() >= index })
 	if err != nil {
@@ -128,7 +128,7 @@ func (h *handovers) inherit(ctx context.Context, index uint64) error {
 		return offer.err
 	}
 	if offer.HandsOver {
-		return errors.Join(log.Inherit(originOf(n), h.parts(ctx, n.ID, "")), h.copyInherited(ctx, offer))
+		return errors.Join(log.Inherit(originOf(n), h.partFetcher(ctx, n.ID, "")), h.copyInherited(ctx, offer))
 	}
 	return log.Inherit(originOf(n), func([]byte) (usage.SummaryPart, error) {
 		var q usage.Lookup
@@ -140,7 +140,7 @@ func (h *handovers) inherit(ctx context.Context, index uint64) error {
 	})
 }
 
-func (h *handovers) parts(ctx context.Context, from fsm.NodeID, of usage.OriginID) func([]byte) (usage.SummaryPart, error) {
+func (h *handovers) partFetcher(ctx context.Context, from fsm.NodeID, of usage.OriginID) func([]byte) (usage.SummaryPart, error) {
 	return func(after []byte) (usage.SummaryPart, error) {
 		if err := ctx.Err(); err != nil {
 			return usage.SummaryPart{}, err
@@ -151,7 +151,7 @@ func (h *handovers) parts(ctx context.Context, from fsm.NodeID, of usage.OriginI
 
 func (h *handovers) copyInherited(ctx context.Context, from nodeSummary) (err error) {
 	for _, o := range from.Inherited {
-		err = errors.Join(err, h.uses.usage.Inherit(o, h.parts(ctx, from.node.ID, o.ID())))
+		err = errors.Join(err, h.uses.usage.Inherit(o, h.partFetcher(ctx, from.node.ID, o.ID())))
 	}
 	return err
 }

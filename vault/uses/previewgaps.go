@@ -43,15 +43,15 @@ func (g PreviewGap) lacksSummary() bool {
 	return g.Cause == usage.GapIndexing || errors.Is(g.Err, errNoSummary)
 }
 
-// onlyOfSummary reports whether the gap is only in the summary, so that the node's log may have the missing uses.
-func (g PreviewGap) onlyOfSummary() bool { return g.lacksSummary() || g.Cause == gapOverflow }
+// isOnlyInSummary reports whether the gap is only in the summary, so that the node's log may have the missing uses.
+func (g PreviewGap) isOnlyInSummary() bool { return g.lacksSummary() || g.Cause == gapOverflow }
 
 // concerns reports whether the gap may hide uses of a key.
 func (g PreviewGap) concerns(k previewKey) bool {
 	if g.Key != "" {
 		return g.Key == k.name
 	}
-	return g.reaches(k.created) && (g.Cause != usage.GapPublic || k.hasPublic)
+	return g.mayHideUsesSince(k.created) && (g.Cause != usage.GapPublic || k.hasPublic)
 }
 
 func publicPreviewGap(node fsm.NodeID, to time.Time) PreviewGap {
@@ -70,13 +70,13 @@ func (u *Evidence) previewGaps(q previewQuery, nodes []nodeSummary) (all []Previ
 	return all
 }
 
-// gapsBesideLogs returns the gaps that remain after the logs were read in full. The logs do not record operations
+// gapsLeftAfterLogs returns the gaps that remain after the logs were read in full. The logs do not record operations
 // with public keys, so a missing summary still leaves a gap for them.
-func gapsBesideLogs(gaps []PreviewGap) (left []PreviewGap) {
+func gapsLeftAfterLogs(gaps []PreviewGap) (left []PreviewGap) {
 	for _, g := range gaps {
 		if g.lacksSummary() {
 			left = append(left, publicPreviewGap(g.Node, g.To))
-		} else if !g.onlyOfSummary() {
+		} else if !g.isOnlyInSummary() {
 			left = append(left, g)
 		}
 	}
@@ -97,7 +97,7 @@ func (q previewQuery) assessGaps(page *PreviewPage, keys []previewKey) {
 		case g.Cause == gapOverflow:
 			page.Unanswered = append(page.Unanswered, Unanswered{g.Node, errors.New(g.Reason())})
 		default:
-			page.Unanswered = append(page.Unanswered, g.unanswered(q.now.Cluster().Unaccounted))
+			page.Unanswered = append(page.Unanswered, g.asUnanswered(q.now.Cluster().Unaccounted))
 		}
 	}
 }

@@ -25,8 +25,8 @@ func (u *Evidence) previewLogs(ctx context.Context, q previewQuery, token string
 	return page, err
 }
 
-// wholeLogs counts the uses in the logs. It returns nil unless it could read every record of the period.
-func (u *Evidence) wholeLogs(ctx context.Context, q previewQuery) *previewTally {
+// tallyWholeLogs counts the uses in the logs. It returns nil unless it could read every record of the period.
+func (u *Evidence) tallyWholeLogs(ctx context.Context, q previewQuery) *previewTally {
 	tally := q.newTally()
 	if page, err := u.readLogs(ctx, tally, ""); err != nil || page.Next != "" || len(page.Unanswered) > 0 {
 		return nil
@@ -44,13 +44,13 @@ func (u *Evidence) readLogs(ctx context.Context, t *previewTally, token string) 
 		if err != nil {
 			return out, err
 		}
-		out.Unanswered = withHoles(out.Unanswered, page)
+		out.Unanswered = appendMissingUses(out.Unanswered, page)
 		out.Next = page.Next
 		for _, use := range page.Uses {
-			ofOneKey := use.Kind == usage.KindUse && use.KeyID != "" // withHoles reports the others
+			ofOneKey := use.Kind == usage.KindUse && use.KeyID != "" // appendMissingUses reports the others
 			wanted := slices.Contains(f.Outcomes, use.Outcome) && strings.HasPrefix(use.Key, f.Prefix)
 			if ofOneKey && wanted && t.sees(t.now.OfKey(fsm.KeyName(use.Key))) {
-				t.add(use.Node, use.past(), usage.Tally{Count: use.Uses(), First: use.Time, Last: use.Time})
+				t.add(use.Node, use.asPast(), usage.Tally{Count: use.Uses(), First: use.Time, Last: use.Time})
 			}
 		}
 		if out.Next == "" || len(t.lines) >= previewLines {
@@ -60,7 +60,7 @@ func (u *Evidence) readLogs(ctx context.Context, t *previewTally, token string) 
 	return out, nil
 }
 
-func (use Use) past() access.Past {
+func (use Use) asPast() access.Past {
 	from, _ := netip.ParseAddrPort(use.Address) // a node's own uses have no address
 	return access.Past{
 		Call: policy.Call{From: from.Addr().Unmap().WithZone(""), At: fsm.TimeOf(use.Time)},
@@ -69,9 +69,9 @@ func (use Use) past() access.Past {
 	}
 }
 
-// withHoles adds a page's unanswered nodes and unrecorded periods to all. Otherwise a right that was used while a
+// appendMissingUses adds a page's unanswered nodes and unrecorded periods to all. Otherwise a right that was used while a
 // log was full would appear unused.
-func withHoles(all []Unanswered, page UsePage) []Unanswered {
+func appendMissingUses(all []Unanswered, page UsePage) []Unanswered {
 	more := page.Unanswered
 	for _, use := range page.Uses {
 		if use.Kind == usage.KindGap || use.Kind == usage.KindLost || use.Count != 0 && use.KeyID == "" {

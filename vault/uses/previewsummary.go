@@ -53,9 +53,9 @@ func (u *Evidence) previewSummaries(ctx context.Context, q previewQuery, token s
 	page.Gaps = slices.Concat(gaps, page.Gaps)
 
 	if token == "" && page.Next == "" && tally.logsKnowMore(nodes, page.Gaps) {
-		if exact := u.wholeLogs(ctx, q); exact != nil {
+		if exact := u.tallyWholeLogs(ctx, q); exact != nil {
 			tally = exact
-			page.Gaps = gapsBesideLogs(page.Gaps)
+			page.Gaps = gapsLeftAfterLogs(page.Gaps)
 			for _, k := range keys {
 				public := slices.DeleteFunc(lines[k.id], func(l nodeLine) bool { return l.Source.Outcome != usage.Public })
 				page.Gaps = append(page.Gaps, tally.addKey(k, public)...)
@@ -111,6 +111,6 @@ func (t *previewTally) logsKnowMore(nodes []nodeSummary, gaps []PreviewGap) bool
 	slow := func(n nodeSummary) bool {
 		return n.Records > exactRecords || (n.err != nil && !errors.Is(n.err, errNoSummary))
 	}
-	inexact := t.doubtful || !t.earliest.IsZero() || slices.ContainsFunc(gaps, PreviewGap.onlyOfSummary)
+	inexact := t.doubtful || !t.earliest.IsZero() || slices.ContainsFunc(gaps, PreviewGap.isOnlyInSummary)
 	return inexact && !slices.ContainsFunc(nodes, slow)
 }

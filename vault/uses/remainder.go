@@ -58,11 +58,11 @@ func (d *VersionDependants) addLostWrites(s *fsm.State, k *fsm.Key) {
 	if !canWrite(k) || !slices.ContainsFunc(d.Gaps, func(g UseGap) bool { return !g.Brief() }) {
 		return
 	}
-	told, _ := s.Ledger().Record(k.ID).Version(d.Version)
+	reported, _ := s.Ledger().Record(k.ID).Version(d.Version)
 	if fsm.BoundsInvocations(k.Algorithm) {
-		d.Remainder.Writes = max(d.Remainder.Writes, told.Protected.Spent.Operations)
+		d.Remainder.Writes = max(d.Remainder.Writes, reported.Protected.Spent.Operations)
 	}
-	if !told.LastUsed.IsZero() {
+	if !reported.LastUsed.IsZero() {
 		d.Remainder.Writes = max(d.Remainder.Writes, 1)
 	}
 }

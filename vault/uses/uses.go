@@ -108,7 +108,7 @@ func (u *Evidence) list(ctx context.Context, f UseFilter, token string, limit in
 		}
 		q := q
 		q.From, q.End = at.next, at.end
-		p, err := u.ask(ctx, n.ID, q, f.reader)
+		p, err := u.askLogPage(ctx, n.ID, q, f.reader)
 		p.Entries = slices.DeleteFunc(p.Entries, func(e usage.Entry) bool { return !f.PassesVersion(&e) }) // release 0.4 ignores it
 		return stretch{n.ID, p, err}
 	})
@@ -139,7 +139,7 @@ func formerNodes(s *fsm.State, f UseFilter) (left []Unanswered) {
 	for _, n := range s.Cluster().Former {
 		if (f.Node == "" || f.Node == n.ID) && n.LeftAt.Time().After(f.Since) {
 			gap := UseGap{Node: n.ID, Gap: usage.Gap{Cause: usage.GapRemoved, To: n.LeftAt.Time()}}
-			left = append(left, gap.unanswered(s.Cluster().Unaccounted))
+			left = append(left, gap.asUnanswered(s.Cluster().Unaccounted))
 		}
 	}
 	return left

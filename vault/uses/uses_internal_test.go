@@ -41,7 +41,7 @@ func TestMissingUsesNameTheirCause(t *testing.T) {
 		"it left the cluster":      {Gap: usage.Gap{Cause: usage.GapRemoved, To: restored.Add(time.Hour)}},
 		"it did not answer":        {Gap: usage.Gap{Cause: usage.GapUnreachable}, Err: control.ErrOutcomeUnknown},
 	} {
-		if got := g.unanswered(fsm.TimeOf(restored)).Err.Error(); !strings.HasPrefix(got, want) {
+		if got := g.asUnanswered(fsm.TimeOf(restored)).Err.Error(); !strings.HasPrefix(got, want) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

@@ -94,9 +94,9 @@ func (r usesReader) view() func(usage.Entry) (usage.Entry, bool) {
 	}
 }
 
-// ask reads a page of one node's log. That node applies the reader's view itself. If pages were filtered
+// askLogPage reads a page of one node's log. That node applies the reader's view itself. If pages were filtered
 // afterwards, their lengths and tokens would reveal which hidden records match a filter.
-func (u *Evidence) ask(ctx context.Context, node fsm.NodeID, q usage.Query, reader *policy.Principal) (usage.Page, error) {
+func (u *Evidence) askLogPage(ctx context.Context, node fsm.NodeID, q usage.Query, reader *policy.Principal) (usage.Page, error) {
 	if reader == nil {
 		return control.Ask[usage.Page](ctx, u.plane, node, kindUses, q)
 	}

@@ -30,7 +30,7 @@ func (u *Evidence) summaries(ctx context.Context, f UseFilter, q usage.Lookup) (
 			return nil, nil, nil
 		}
 		if g.Node != "" { // a restore also shows as the nodes that it removed
-			missing = append(missing, g.unanswered(s.Cluster().Unaccounted))
+			missing = append(missing, g.asUnanswered(s.Cluster().Unaccounted))
 		}
 	}
 	return nodes, missing, nil

@@ -15,19 +15,19 @@ const ledgerDelay = fsm.LastUseWithin + dependence.LedgerSkew
 // addGaps adds the gaps that concern a version, and what the ledger knows of the uses in them. The ledger has no names and is
 // less exact, but it is replicated, so it knows of uses on a node that is gone.
 func (d *VersionDependants) addGaps(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord) {
-	told, _ := s.Ledger().Record(k.ID).Version(v.Version)
+	reported, _ := s.Ledger().Record(k.ID).Version(v.Version)
 	for _, gap := range record.Gaps {
-		if !gap.reaches(v.CreatedAt.Time()) || (gap.Cause == usage.GapPublic && len(v.PublicKey) == 0) {
+		if !gap.mayHideUsesSince(v.CreatedAt.Time()) || (gap.Cause == usage.GapPublic && len(v.PublicKey) == 0) {
 			continue
 		}
-		gap.ledger = ledgerEvidenceOf(s, k, v, told.LastUsed)
+		gap.ledger = ledgerEvidenceOf(s, k, v, reported.LastUsed)
 		d.Gaps = append(d.Gaps, gap)
 		if !gap.Brief() && gap.To.After(d.RecordedSince) {
 			d.RecordedSince = gap.To
 		}
 	}
-	if len(d.Gaps) > 0 && told.LastUsed.Time().After(d.LastUsed) {
-		d.LastUsed = told.LastUsed.Time()
+	if len(d.Gaps) > 0 && reported.LastUsed.Time().After(d.LastUsed) {
+		d.LastUsed = reported.LastUsed.Time()
 	}
 }
 
@@ -58,15 +58,15 @@ func ledgerEvidenceOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, lastUsed fsm.
 	return ledgerEvidence{known: true, idleSince: idleSince.Time()}
 }
 
-// reaches reports whether a gap may hide uses since a time. A gap that still lasts always may, whatever the nodes' clocks say.
-func (g UseGap) reaches(since time.Time) bool { return g.Cause.Lasts() || !g.To.Before(since) }
+// mayHideUsesSince reports whether a gap may hide uses since a time. A gap that still lasts always may, whatever the nodes' clocks say.
+func (g UseGap) mayHideUsesSince(since time.Time) bool { return g.Cause.Lasts() || !g.To.Before(since) }
 
 // mayHideUses reports whether a gap may hide uses of the version since a time. A gap that still lasts always does: it needs
 // repair, and its node may be using the version now.
 func (d *VersionDependants) mayHideUses(since time.Time) bool {
 	return slices.ContainsFunc(d.Gaps, func(g UseGap) bool {
 		usedInGap := g.ledger.idleSince.After(since) && g.ledger.idleSince.After(g.From)
-		return !g.Brief() && g.reaches(since) && (g.Cause.Lasts() || !g.ledger.known || usedInGap)
+		return !g.Brief() && g.mayHideUsesSince(since) && (g.Cause.Lasts() || !g.ledger.known || usedInGap)
 	})
 }
 

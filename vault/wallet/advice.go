@@ -54,7 +54,7 @@ func withdrawalIDs(r Request) []string {
 // signedBefore returns the first of the withdrawal ids that a wallet remembers, and the id of its latest transaction.
 func signedBefore(s *fsm.State, wallet fsm.KeyName, ids []string) (withdrawal, transaction string) {
 	for _, id := range ids {
-		if transaction, signed := s.Wallets().SignedAs(wallet, id); signed {
+		if transaction, signed := s.Wallets().LastTransactionOf(wallet, id); signed {
 			return id, transaction
 		}
 	}
@@ -119,7 +119,7 @@ func (j job) advice(refusal control.WalletRefusal, err error) string {
 
 // retryWarnings name what can get a withdrawal paid twice, or not at all.
 func (j job) retryWarnings() (all []string) {
-	if other := j.assessment.CompetesWith(); other != "" {
+	if other := j.assessment.CompetingTransaction(); other != "" {
 		used := "an input"
 		if nonce := j.Command.Nonce; nonce != nil {
 			used = fmt.Sprint("nonce ", *nonce)

@@ -14,7 +14,9 @@ import (
 const reportTime = 3 * time.Second
 
 // NewIn reports whether a backup of the state at an index has wallets that are not known to be in any other.
-func (k *Keeper) NewIn(index uint64) bool { return len(k.plane.State().Wallets().FirstIn(index)) > 0 }
+func (k *Keeper) NewIn(index uint64) bool {
+	return len(k.plane.State().Wallets().FirstBackedUpBy(index)) > 0
+}
 
 // ConfirmBackup takes a client's word that it has stored a backup of the state at an index. Sending one proves nothing: the client's disk
 // may be full.

@@ -234,7 +234,7 @@ func (s subject) retriesAfterARestore(t *testing.T) {
 	expect := func(after time.Duration, payment int, withdrawal string, signs bool) {
 		t.Helper()
 		restored, r := fsm.Continue(saved), s.payment(payment)
-		restored.CountAgain(saved.Applied()+1, lost[0].Time.Add(after), saved, lost)
+		restored.RecountSignatures(saved.Applied()+1, lost[0].Time.Add(after), saved, lost)
 		r.Withdrawal = withdrawal
 		if result, err := s.node.Wallets.ResultIn(restored.Publish(), s.Admin, r); err != nil || (result.Code == fsm.CodeOK) != signs {
 			t.Errorf("payment %d for %q after %s: %+v, %v", payment, withdrawal, after, result, err)

@@ -52,7 +52,7 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 	if w.AwaitsDescriptor() {
 		return j, &control.Refused{Code: fsm.CodeState, Message: w.WhyIncomplete()}
 	}
-	j.use = guard.Request{Caller: c, Op: w.Key.SignsBy(), Name: name, Bytes: uint64(r.Size()), Rules: w.Decided()}
+	j.use = guard.Request{Caller: c, Op: w.Key.SigningAction(), Name: name, Bytes: uint64(r.Size()), Rules: w.LastRestricted()}
 	if j.account, err = k.account(w); err != nil {
 		return j, err
 	}

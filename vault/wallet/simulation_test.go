@@ -125,5 +125,5 @@ func (s *simulation) restore(backup *fsm.State) {
 	result, _ := s.machine.ApplyAlone(backup.Applied()+1, fsm.Entry{Command: begin, Actor: s.cluster.Admin.ID, Time: s.now})
 	noError(s.t, control.Refusal(result))
 	inBackup := func(e fsm.Event) bool { return e.Index <= backup.Applied() }
-	s.machine.CountAgain(backup.Applied()+2, s.now, backup, slices.DeleteFunc(slices.Clone(s.events), inBackup))
+	s.machine.RecountSignatures(backup.Applied()+2, s.now, backup, slices.DeleteFunc(slices.Clone(s.events), inBackup))
 }

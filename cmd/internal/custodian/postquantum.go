@@ -73,7 +73,7 @@ func (g *dealing) sendRecipient(ctx context.Context, c fsm.Ceremony, p *particip
 // awaitShare returns the ceremony once its deal has a share for the custodian. A newcomer's is dealt when they have sent their recipient.
 func (g *dealing) awaitShare(ctx context.Context, c fsm.Ceremony, p *participant) (fsm.Ceremony, error) {
 	undealt := func() bool {
-		return slices.ContainsFunc(c.Undealt(), func(e fsm.EntropyCommitment) bool { return e.Custodian == p.Name() })
+		return slices.ContainsFunc(c.CustodiansWithoutShare(), func(e fsm.EntropyCommitment) bool { return e.Custodian == p.Name() })
 	}
 	if c.Purpose != fsm.PurposeCustodians || !undealt() || !c.Deal.PostQuantum() {
 		return c, nil

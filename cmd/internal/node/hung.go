@@ -56,7 +56,7 @@ func (n *node) mayExit(ctx context.Context) error {
 	if n.cfg.HSM.PIN.Prompt {
 		return errors.New("somebody must type its PIN at a start")
 	}
-	return n.vault.Seal.MayExit(ctx)
+	return n.vault.Seal.CheckMayExit(ctx)
 }
 
 // reportHung sets the text of the alert, and logs it if it has changed.

@@ -240,7 +240,7 @@ func TestAHungCallDoesNotBlockTheExit(t *testing.T) {
 		module := w.module("n3")
 		module.mute.Store(true)
 		// n3 signs for this question, and its cluster part cannot stop before the handler returns.
-		if err := w.node("n1").vault.Seal.MayExit(w.ctx()); err == nil {
+		if err := w.node("n1").vault.Seal.CheckMayExit(w.ctx()); err == nil {
 			t.Error("n1 counts on n3")
 		}
 		w.hang("n3")

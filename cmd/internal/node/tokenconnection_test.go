@@ -22,7 +22,8 @@ import (
 // encryptWithToken encrypts through Vault's API.
 func (w *world) encryptWithToken(through *http.Transport, token string) (code int, text string) {
 	w.t.Helper()
-	r, err := http.NewRequestWithContext(w.ctx(), http.MethodPost, "https://n1:2/v1/transit/encrypt/cards", strings.NewReader(`{"plaintext":""}`))
+	r, err := http.NewRequestWithContext(w.ctx(), http.MethodPost, "https://n1:2/v1/transit/encrypt/cards",
+		strings.NewReader(`{"plaintext":""}`))
 	w.must(err)
 	r.Header.Set("X-Vault-Token", token)
 	answer, err := through.RoundTrip(r)

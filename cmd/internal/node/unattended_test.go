@@ -149,7 +149,7 @@ func (c *unattendedCompany) elapse(d time.Duration) {
 	}
 	c.disconnect()
 	end := time.Now().Add(d)
-	if len(c.state().Schedule().Publishing()) > 0 { // only then does it matter that a silence counts as an outage
+	if len(c.state().Schedule().KeysPublishingSuccessor()) > 0 { // only then does it matter that a silence counts as an outage
 		for at := c.state().Time().Time(); at.Before(end); at = at.Add(fsm.LongSilence) {
 			c.keepTime(at)
 		}

@@ -66,7 +66,7 @@ func (p *Plan) updateClass(ctx context.Context, have, want *vaultpb.Class, needs
 		return kind.New(kind.Conflict, why, nil)
 	}
 	lowered := fsm.Lowered(api.ClassOf(want), api.ClassOf(have))
-	if len(lowered) > 0 && len(slices.DeleteFunc(slices.Clone(lowered), fsm.Loosens)) == 0 && p.Reason == "" && !p.DryRun {
+	if len(lowered) > 0 && len(slices.DeleteFunc(slices.Clone(lowered), fsm.ReasonSufficesToLower)) == 0 && p.Reason == "" && !p.DryRun {
 		return invalid(ofClass, name, fmt.Errorf("lowering %s needs --reason", strings.Join(lowered, ", ")))
 	}
 	p.Host.WarnOfClass(ctx, name, fsm.Raised(api.ClassOf(want), api.ClassOf(have)))

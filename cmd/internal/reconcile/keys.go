@@ -263,7 +263,7 @@ func (p *Plan) planMove(ctx context.Context, s *step) (err error) {
 		return err
 	}
 	lowered := check.GetLowered()
-	guarded := len(slices.DeleteFunc(slices.Clone(lowered), fsm.Loosens)) > 0
+	guarded := len(slices.DeleteFunc(slices.Clone(lowered), fsm.ReasonSufficesToLower)) > 0
 	switch {
 	case guarded && p.want.onlyKeys && (p.DryRun || !p.ChangeRights):
 		return kind.New(kind.NeedsApproval, "its new class lowers controls, which needs approval"+s.seeMove(), nil)

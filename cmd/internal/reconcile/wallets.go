@@ -135,8 +135,8 @@ func (p *Plan) setRules(have *vaultpb.Wallet, want *vaultpb.SetWalletRulesReques
 			lists = append(lists, l.AllowLists...)
 		}
 	}
-	why := is.Loosens(&was, chain)
-	e := effectOf(why == "" || was.Loosens(&is, chain) != "", why != "")
+	why := is.WhyLooser(&was, chain)
+	e := effectOf(why == "" || was.WhyLooser(&is, chain) != "", why != "")
 	c := p.add(ofWallet, have.GetName(), update, e, p.sends(func(ctx context.Context, reason string) error {
 		want.Reason = reason
 		return errOf(p.client.SetWalletRules(ctx, want))

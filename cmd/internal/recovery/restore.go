@@ -351,7 +351,7 @@ func (r *Restoration) fill(
 	if err := r.takeAgain(s, state, key); err != nil {
 		return err
 	}
-	if backedUp := (fsm.RecordWalletBackup{Index: r.saved.Index}); len(state.Wallets().FirstIn(backedUp.Index)) > 0 {
+	if backedUp := (fsm.RecordWalletBackup{Index: r.saved.Index}); len(state.Wallets().FirstBackedUpBy(backedUp.Index)) > 0 {
 		// A backup cannot contain the record of itself, so its newest wallets would warn that they are in none.
 		if err := s.apply(s.State().Applied()+1, backedUp, fsm.ActorOf(state.ClusterID(), fsm.RoleNode, string(s.Self))); err != nil {
 			return err
@@ -441,7 +441,7 @@ func (r *Restoration) takeAgain(s *Survivor, saved *fsm.State, key *ceremony.Bac
 		r.tell.of(AddedAccess(done.Added))
 	}
 	r.tell.of(AlertsLost{r.saved.Time})
-	wallets, events := s.machine.CountAgain(s.State().Applied()+1, fsm.TimeOf(time.Now()), saved, all)
+	wallets, events := s.machine.RecountSignatures(s.State().Applied()+1, fsm.TimeOf(time.Now()), saved, all)
 	s.keep(events)
 	for _, w := range wallets {
 		r.tell.of(Recounted(w))

@@ -24,8 +24,8 @@ const (
 // Socket returns the path at which the TPM in dir takes commands.
 func Socket(dir string) string { return filepath.Join(dir, socketName) }
 
-// installed returns an error with advice if the program is not on the PATH.
-func installed() error {
+// checkInstalled returns an error with advice if the program is not on the PATH.
+func checkInstalled() error {
 	if _, err := exec.LookPath("swtpm"); err != nil {
 		return errors.New("swtpm is not installed; on Debian, run: apt-get install swtpm")
 	}
@@ -35,7 +35,7 @@ func installed() error {
 // Start runs a TPM whose state is in dir, which it creates if necessary, and waits until the TPM answers or ctx is done. The TPM listens
 // only on Unix sockets in dir. stop kills it, like a power cut, and may be called repeatedly. The TPM also dies with this process.
 func Start(ctx context.Context, dir string) (stop func(), err error) {
-	if err := errors.Join(installed(), os.MkdirAll(dir, 0o700)); err != nil {
+	if err := errors.Join(checkInstalled(), os.MkdirAll(dir, 0o700)); err != nil {
 		return nil, err
 	}
 	life, kill := context.WithCancel(context.WithoutCancel(ctx))

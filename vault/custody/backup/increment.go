@@ -93,8 +93,8 @@ func (c *Content) changedState() (*fsm.State, error) {
 	return s, nil
 }
 
-// afterBase yields the events of the base and then the events of the increment, starting at the later state's retention point.
-func (c *Content) afterBase(own iter.Seq2[[]byte, error]) iter.Seq2[[]byte, error] {
+// eventsWithBase yields the events of the base and then the events of the increment, starting at the later state's retention point.
+func (c *Content) eventsWithBase(own iter.Seq2[[]byte, error]) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		leaf := c.base.file.manifest.First
 		for _, events := range []iter.Seq2[[]byte, error]{c.base.Events(), own} {

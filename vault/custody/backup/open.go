@@ -298,7 +298,7 @@ func (c *Content) Events() iter.Seq2[[]byte, error] {
 		defer closer.Close()
 		tree, events := c.floor.Tree(), eventsOf(r)
 		if c.base != nil {
-			events = c.afterBase(events)
+			events = c.eventsWithBase(events)
 		}
 		for event, err := range events {
 			if !yield(event, err) || err != nil {

@@ -73,10 +73,10 @@ func (s Share) drillKey() (ed25519.PrivateKey, error) {
 	return ed25519.NewKeyFromSeed(seed), nil
 }
 
-func (h hashes) has(number uint16) bool { return number > 0 && int(number) < len(h.all) }
+func (h hashes) hasShare(number uint16) bool { return number > 0 && int(number) < len(h.all) }
 
 func (h hashes) verify(s Share, _ secretsharing.Share) bool {
-	if !h.has(s.Number) {
+	if !h.hasShare(s.Number) {
 		return false
 	}
 	want, err := h.commit(s)
@@ -88,7 +88,7 @@ func (h hashes) opens(secret Secret) bool {
 }
 
 func (h hashes) strays(p polynomial.LagrangePolynomial) (numbers []uint16) {
-	for number := uint16(1); h.has(number); number++ {
+	for number := uint16(1); h.hasShare(number); number++ {
 		value := valueAt(p, number)
 		share := newShare(number, value)
 		if !h.verify(share, secretsharing.Share{}) {
@@ -110,7 +110,7 @@ func (h hashes) prove(s Share, message []byte) ([]byte, error) {
 }
 
 func (h hashes) proves(proof, message []byte, number uint16) bool {
-	return h.has(number) && VerifySignature(h.all[number][sha512.Size384:], message, proof) == nil
+	return h.hasShare(number) && VerifySignature(h.all[number][sha512.Size384:], message, proof) == nil
 }
 
 // DealPostQuantum is Deal with commitments that hide the secret from an attacker who can compute discrete

@@ -97,7 +97,7 @@ func read(kind string, text []byte, v any) error {
 	if len(text) > MaxFile {
 		return fmt.Errorf("%d bytes, at most %d", len(text), MaxFile)
 	}
-	block, err := textfile.One(unmailed(text))
+	block, err := textfile.One(undoMailFormatting(text))
 	switch begins, ends := bytes.Count(text, []byte("BEGIN "+kind)), bytes.Count(text, []byte("END "+kind)); {
 	case err == nil && block.Type == kind:
 	case begins > ends:

@@ -58,7 +58,7 @@ var errPostscript = errors.New("its last part, from " + postscriptBegin + " to "
 
 // readPostscript returns nil if the file has none.
 func readPostscript(file []byte) (*postscript, error) {
-	_, rest, _ := bytes.Cut(unmailed(file), []byte("-----END"))
+	_, rest, _ := bytes.Cut(undoMailFormatting(file), []byte("-----END"))
 	_, rest, found := bytes.Cut(rest, []byte(postscriptBegin))
 	if !found {
 		return nil, nil
@@ -78,8 +78,8 @@ var (
 	blankLine = lazyregexp.New(`\s*\n`)
 )
 
-// unmailed undoes what mail and chat programs do to pasted text: they quote it, join or break its lines, and add empty lines.
-func unmailed(file []byte) []byte {
+// undoMailFormatting undoes what mail and chat programs do to pasted text: they quote it, join or break its lines, and add empty lines.
+func undoMailFormatting(file []byte) []byte {
 	text := bytes.ReplaceAll(textfile.Unmarked(file), []byte("\u00a0"), []byte(" "))
 	text = boundary.ReplaceAll(quotation.ReplaceAll(text, nil), []byte("\n-----$1 CONCLAVE $2 $3-----\n"))
 	return blankLine.ReplaceAll(text, []byte("\n"))

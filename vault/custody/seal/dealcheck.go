@@ -91,14 +91,14 @@ func (c *dealCheck) record(found inconsistentDeal) {
 
 // SharesTrouble describes the inconsistency that this node has found in the current shares, or returns "".
 func (k *Keeper) SharesTrouble() string {
-	if found := k.deals.found.Load(); found != nil && !k.deals.superseded(found) {
+	if found := k.deals.found.Load(); found != nil && !k.deals.isSuperseded(found) {
 		return found.Describe(nil)
 	}
 	return ""
 }
 
-// superseded reports whether new shares have been dealt. After a start, the state may still be older than the finding.
-func (c *dealCheck) superseded(found *inconsistentDeal) bool {
+// isSuperseded reports whether new shares have been dealt. After a start, the state may still be older than the finding.
+func (c *dealCheck) isSuperseded(found *inconsistentDeal) bool {
 	s := c.plane.State()
 	m, _ := s.Master()
 	return s.Applied() >= found.Index && commitmentsHash(m) != found.Commitments
@@ -107,7 +107,7 @@ func (c *dealCheck) superseded(found *inconsistentDeal) bool {
 // dropSuperseded removes a finding about superseded shares in the background, so that the next start does not raise its alert again.
 func (c *dealCheck) dropSuperseded() {
 	found := c.found.Load()
-	if found == nil || !c.superseded(found) {
+	if found == nil || !c.isSuperseded(found) {
 		return
 	}
 	c.plane.Once(&c.dropping, func(context.Context) {

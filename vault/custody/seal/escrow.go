@@ -157,7 +157,7 @@ func (e *escrow) giveBack(ctx context.Context, to fsm.NodeID, asked askedBack) (
 	if h == nil || h.id != id { // it was forgotten meanwhile
 		return returned{Never: true}, nil
 	}
-	sealed, err := h.key.SealTo(s.ClusterID(), n, postQuantum(s))
+	sealed, err := h.key.SealTo(s.ClusterID(), n, isPostQuantum(s))
 	return returned{Sealed: sealed}, err
 }
 

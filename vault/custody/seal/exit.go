@@ -34,12 +34,12 @@ func (k *Keeper) standIn(_ context.Context, from fsm.NodeID, _ struct{}) (standI
 	return standIn{Node: k.plane.Node, Unsealed: k.Unsealed(k.plane.State()) == nil, KeepsKey: slices.Contains(k.Keeps(), from)}, nil
 }
 
-// MayExit returns nil if this node, whose device does not work, may end its process, and otherwise an error that
+// CheckMayExit returns nil if this node, whose device does not work, may end its process, and otherwise an error that
 // says why not. It does not use this node's device.
 //
 // The node may never return, so the nodes whose devices work must be enough by themselves. Nodes that decide at
 // the same time therefore need no coordination: none of them counts on another.
-func (k *Keeper) MayExit(ctx context.Context) error {
+func (k *Keeper) CheckMayExit(ctx context.Context) error {
 	s, self := k.plane.State(), k.plane.Node
 	if len(s.Nodes()) == 1 && k.cfg.Mode == Persistent {
 		return nil // no other node needs its vote, and its token unseals it

@@ -46,7 +46,7 @@ type dealing struct {
 	shares    map[fsm.CustodianName]ceremony.Share // of the master in force
 
 	deal *fsm.Deal                            // made once, so that late belongs to the deal that the log has
-	late map[fsm.CustodianName]ceremony.Share // the new shares that deal lacks: see fsm.Ceremony.Undealt
+	late map[fsm.CustodianName]ceremony.Share // the new shares that deal lacks: see fsm.Ceremony.CustodiansWithoutShare
 }
 
 func (d *dealing) wipe() {
@@ -263,7 +263,7 @@ func (k *dealer) followDealing(s *fsm.State) {
 			k.plane.Once(&k.publishing, func(ctx context.Context) { k.abandon(ctx, c.ID, reason) })
 		case c.Phase == fsm.PhaseDeal:
 			k.plane.Once(&k.publishing, func(ctx context.Context) { k.publish(ctx, s, c, d) })
-		case len(introduced(c)) > 0:
+		case len(newcomersAwaitingShare(c)) > 0:
 			k.plane.Once(&k.publishing, func(ctx context.Context) { k.dealLate(ctx, c, d) })
 		}
 	}
@@ -272,7 +272,7 @@ func (k *dealer) followDealing(s *fsm.State) {
 // dealt returns this process's part of a ceremony in a phase that needs it; nil if it has none, as after a restart. Once the deal
 // is published with all shares, nothing of it is needed any more.
 func (k *dealer) dealt(c fsm.Ceremony) *dealing {
-	if c.Phase == fsm.PhaseAcknowledge && len(c.Undealt()) == 0 {
+	if c.Phase == fsm.PhaseAcknowledge && len(c.CustodiansWithoutShare()) == 0 {
 		return &dealing{}
 	}
 	k.mu.Lock()
@@ -291,7 +291,7 @@ func (k *dealer) forgetDealing(s *fsm.State) {
 	for id, d := range k.dealing {
 		c, known := s.Ceremonies().Get(id)
 		over := c.Phase == fsm.PhaseAcknowledge || c.Phase == fsm.PhaseDone || c.Phase == fsm.PhaseAborted
-		if len(c.Undealt()) > 0 && s.Time().Before(c.ExpiresAt) {
+		if len(c.CustodiansWithoutShare()) > 0 && s.Time().Before(c.ExpiresAt) {
 			d.wipeInputs()
 		} else if known && over {
 			d.wipe()

@@ -14,15 +14,15 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// postQuantum reports whether the current master key is post-quantum. Its shares and restart keys are then encrypted in that form too.
-func postQuantum(s *fsm.State) bool {
+// isPostQuantum reports whether the current master key is post-quantum. Its shares and restart keys are then encrypted in that form too.
+func isPostQuantum(s *fsm.State) bool {
 	m, _ := s.Master()
 	return m.PostQuantum()
 }
 
 // openRestartKey decrypts a restart key that was sealed to this node.
 func (k *Keeper) openRestartKey(s *fsm.State, sealed []byte) (ceremony.RestartKey, error) {
-	exchange, err := ceremony.Exchange(k.cfg.Token, postQuantum(s))
+	exchange, err := ceremony.Exchange(k.cfg.Token, isPostQuantum(s))
 	if err != nil {
 		return ceremony.RestartKey{}, err
 	}
@@ -93,14 +93,14 @@ func (k *Keeper) Commit(ctx context.Context, c policy.Principal, id fsm.RequestI
 	return k.OrderCeremony(ctx, c, id, cmd)
 }
 
-// introduced lists the newcomers who lack a share in the published deal, and have sent their recipient since.
-func introduced(c fsm.Ceremony) []fsm.EntropyCommitment {
-	return slices.DeleteFunc(c.Undealt(), func(e fsm.EntropyCommitment) bool { return e.Recipient == "" })
+// newcomersAwaitingShare lists the newcomers who lack a share in the published deal, and have sent their recipient since.
+func newcomersAwaitingShare(c fsm.Ceremony) []fsm.EntropyCommitment {
+	return slices.DeleteFunc(c.CustodiansWithoutShare(), func(e fsm.EntropyCommitment) bool { return e.Recipient == "" })
 }
 
-// dealLate publishes the share of the first newcomer that introduced() lists.
+// dealLate publishes the share of the first newcomer that newcomersAwaitingShare lists.
 func (k *dealer) dealLate(ctx context.Context, c fsm.Ceremony, d *dealing) {
-	who := introduced(c)[0]
+	who := newcomersAwaitingShare(c)[0]
 	k.mu.Lock()
 	share, kept := d.late[who.Custodian]
 	sealed, err := sealShare(c, who.Custodian, who.Recipient, share)

@@ -152,7 +152,7 @@ func (r *restarts) arm(master *hsm.Master) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.replace(func(key ceremony.RestartKey) (ceremony.RestartFile, error) {
-		return ceremony.NewRestartFile(master, self, key, s.Applied(), postQuantum(s))
+		return ceremony.NewRestartFile(master, self, key, s.Applied(), isPostQuantum(s))
 	})
 }
 

@@ -51,7 +51,7 @@ func destructionsHeld(f Facts) []calendar.Entry {
 func versionsKept(f Facts) (all []calendar.Entry) {
 	for k := range f.State.Walk(fsm.KeyWalk{Among: f.State.ShortlistUndecided()}) {
 		for i := range k.Versions {
-			if kept := f.State.Schedule().Undecided(k, &k.Versions[i]); kept != nil {
+			if kept := f.State.Schedule().UndecidedEvidence(k, &k.Versions[i]); kept != nil {
 				all = append(all, calendar.Entry{
 					Kind: calendar.Condition, Name: string(k.Name), Version: k.Versions[i].Version, At: kept.At, Detail: call(kept),
 				})

@@ -261,7 +261,7 @@ func (w watched) byProtocol(e Entry) Entry {
 	case w.kmip:
 		e.Alert = KMIPClientsEnding
 		e.Renews = false
-	case e.Kind == AWSCredential && (w.AWSEnding(w.Now, Month) || e.Alert == ClientsEnding):
+	case e.Kind == AWSCredential && (w.IsExpiringAWSCredential(w.Now, Month) || e.Alert == ClientsEnding):
 		e.Alert = AWSEnding
 		e.Renews = false
 	}

@@ -61,7 +61,7 @@ func (m *Monitor) add(s *fsm.State, seen fsm.Misuse) {
 	if seen.Which == fsm.StaleMAC && !hasRoomForStaleMAC(s, pending, seen) {
 		return
 	}
-	seen = seen.Fit(maps.Values(pending)).Cleaned()
+	seen = seen.FoldIfNoRoom(maps.Values(pending)).Cleaned()
 	slot := seen.Slot()
 	if before := pending[slot]; before != nil && !s.Misuses().Settled(*before) {
 		seen = before.With(seen)
@@ -85,7 +85,7 @@ func hasRoomForStaleMAC(s *fsm.State, pending map[string]*fsm.Misuse, seen fsm.M
 			stale[record.Slot()] = true
 		}
 	}
-	return len(stale) <= maxStaleMACs && !seen.Fit(slices.Values(all)).Folded
+	return len(stale) <= maxStaleMACs && !seen.FoldIfNoRoom(slices.Values(all)).Folded
 }
 
 func (m *Monitor) awaken() {
@@ -164,7 +164,7 @@ func (m *Monitor) take(s *fsm.State, may func(anyNew bool) bool) (batch []fsm.Mi
 	}
 	m.mu.Unlock() // callers must not wait for the comparisons with the state
 	for _, seen := range all {
-		if s.Misuses().Repeats(seen) {
+		if s.Misuses().HasOpenRecord(seen) {
 			repeats = append(repeats, seen)
 		} else {
 			fresh = append(fresh, seen)

@@ -134,7 +134,7 @@ func standingWarnings(s *fsm.State, command fsm.Command, now fsm.Time) []string 
 	case fsm.SignOff:
 		return signOffWarnings(s, k, c, now)
 	case fsm.SetRenewal:
-		chain, _ := s.Issuers().Coming(k.Name)
+		chain, _ := s.Issuers().NextChain(k.Name)
 		if parent := s.Issuers().ParentOf(chain); parent != "" {
 			return []string{fmt.Sprintf("%s will certify new keys of this CA with its present constraints, "+
 				"in the requester's name and without asking you again", parent)}

@@ -142,7 +142,7 @@ func explain(s *fsm.State, q policy.Question) Explanation {
 	case k != nil:
 		class = s.Classes().Record(k.Class)
 		if k.Kind().Allows(fsm.OpSignTransfer) && d.Action == fsm.OpSign { // the name by which grants know both
-			d = k.SignsBy().Deed()
+			d = k.SigningAction().Deed()
 			e.Reasons = append(e.Reasons, "the key is a wallet, and signs only what its rules allow: see conclave wallet check")
 		}
 		if p := s.Permit(d.Action, k, k.PrimaryVersion(), ""); d.Uses() && !p.Allowed {

@@ -44,7 +44,7 @@ func (p Past) Judge(s *fsm.State) Verdict {
 	answer := q.Ask(s, func(g *fsm.Grant, unmet string) {
 		known, unknown := p.split(g.Rule)
 		if unknown != "" {
-			unmet = q.Unmet(known)
+			unmet = q.UnmetCondition(known)
 		}
 		switch {
 		case unmet != "" && g.Deny:

@@ -76,7 +76,7 @@ func (k *Keeper) request(s *fsm.State, r *fsm.ChangeRequest) Request {
 		q := Quorum{Approval: rule}
 		if out.OpenIn != nil {
 			q.Have = s.Approvals().Counted(r, rule)
-			q.Can = s.Approvals().Outstanding(r, rule)
+			q.Can = s.Approvals().OutstandingApprovers(r, rule)
 		}
 		out.Quorums = append(out.Quorums, q)
 	}

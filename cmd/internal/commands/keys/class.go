@@ -187,7 +187,7 @@ func confirmRaise(e *cli.Env, cmd *cobra.Command, c *client.Client, class *vault
 	if err != nil {
 		return err
 	}
-	raised := slices.DeleteFunc(would.GetRaised(), fsm.Loosens)
+	raised := slices.DeleteFunc(would.GetRaised(), fsm.ReasonSufficesToLower)
 	if len(raised) == 0 {
 		return nil
 	}
@@ -215,7 +215,7 @@ func checkClass(e *cli.Env, cmd *cobra.Command, c *client.Client, q *vaultpb.Che
 	if len(reply.GetRaised()) > 0 && len(reply.GetBreaks()) == 0 {
 		impact.SayUsers(cmd.Context(), e, c, impact.Trial{}, time.Minute, past, "would have needed approval, or been refused")
 	}
-	guarded := slices.DeleteFunc(slices.Clone(reply.GetLowered()), fsm.Loosens)
+	guarded := slices.DeleteFunc(slices.Clone(reply.GetLowered()), fsm.ReasonSufficesToLower)
 	switch {
 	case len(guarded) > 0:
 		return kind.New(kind.NeedsApproval, strings.Join(guarded, ", ")+" would be lowered, which needs approval", nil)

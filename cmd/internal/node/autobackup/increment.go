@@ -128,7 +128,7 @@ func (s *Schedule) noticeChanges(ctx context.Context, from Source) bool {
 			b.administrative, b.due = b.next, cmp.Or(b.due, later(e.Time.Time(), s.fresh.looked))
 		}
 	})
-	enrolled := b.routine && from.State().Factors().Confirmed() != last.Factors
+	enrolled := b.routine && from.State().Factors().CountConfirmed() != last.Factors
 	if err != nil || enrolled || b.routine && elapsed(now, cmp.Or(last.IncrementTime, last.Time), routineEvery) {
 		b.due = cmp.Or(b.due, now)
 	}
@@ -170,7 +170,7 @@ func (last saved) outgrown() bool { return last.written > outgrownFactor*max(las
 func (s *Schedule) increment(ctx context.Context, from Source, last saved) error {
 	var m backup.Manifest
 	var size counter
-	factors := from.State().Factors().Confirmed()
+	factors := from.State().Factors().CountConfirmed()
 	if _, err := s.mounted(ctx); err != nil {
 		return err
 	}

@@ -334,7 +334,7 @@ func prefix(node string, cluster fsm.Cluster) string {
 
 func (s *Schedule) backup(ctx context.Context, from Source, now time.Time) (*saved, error) {
 	fresh := &saved{Name: prefix(s.node, from.State().Cluster()) + now.UTC().Format(stampLayout) + backupSuffix, Time: now, Restriction: from.State().Barriers().LastRestriction()} // it may have later ones
-	fresh.Factors = from.State().Factors().Confirmed()
+	fresh.Factors = from.State().Factors().CountConfirmed()
 	var err error
 	if fresh.Mounted, err = s.mounted(ctx); err != nil {
 		return nil, err
