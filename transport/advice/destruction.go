@@ -31,7 +31,7 @@ func HeldDestructions(k *vaultpb.Key) (all []string) {
 		}
 		target := suggest.Args("%s --version %d", k.GetName(), v.GetVersion())
 		if fsm.FateCause(v.GetDestructionHeldFor()) == fsm.BecauseUnfinished {
-			all = append(all, fmt.Sprintf("the destruction of version %d waits, because the version ceased to be finished (%s); "+
+			all = append(all, fmt.Sprintf("the destruction of version %d waits, because the version ceased to be finished, or was kept (%s); "+
 				"cancel it (%s), and retire the version again when it is finished", v.GetVersion(),
 				suggest.Command("conclave key dependants %s", target), suggest.Command("conclave key cancel-destroy %s", target)))
 			continue

@@ -69,8 +69,11 @@ func UndecidedVersions(k *vaultpb.Key) (all []string) {
 		if !v.GetFinish().GetUndecided() {
 			continue
 		}
-		line := fmt.Sprintf("warning: version %d: %s; confirm that it stays (%s)", v.GetVersion(), Kept(v.GetFinish()),
-			suggest.Command("conclave key sign-off %s --withdraw --version %d", k.GetName(), v.GetVersion()))
+		confirm := suggest.Command("conclave key sign-off %s --withdraw --version %d", k.GetName(), v.GetVersion())
+		if v.GetState() == fsm.StateDestroyScheduled.String() { // a withdrawal would leave it held, and unusable
+			confirm = cancelDestroy(k.GetName(), v.GetVersion())
+		}
+		line := fmt.Sprintf("warning: version %d: %s; confirm that it stays (%s)", v.GetVersion(), Kept(v.GetFinish()), confirm)
 		if v.GetVersion() < k.GetPrimaryVersion() { // no other version can be signed off
 			line += ", or state that no data needs it (" + signOffByName(k.GetName(), v.GetVersion()) + ")"
 		}

@@ -142,7 +142,8 @@ func openOldDisk(dir string, saved backup.Manifest, logKeys []*datakey.Key) (lat
 	}
 	log := archive.EventsIn(dir)
 	if _, err := os.Stat(log); err != nil {
-		return later{}, fmt.Errorf("not a node's data or backup directory, and not an archive with a lifecycle log: %w", err)
+		return later{}, fmt.Errorf("not a node's data or backup directory, and not an archive with a lifecycle log: %w; "+
+			"leave out the directory of a node that has saved no backup", err)
 	}
 	m, _ := datadir.LoadMembership(dir) // an error leaves m empty, and the log may be good all the same
 	var incomplete error
