@@ -26,6 +26,8 @@ var names = map[string]error{
 	"disk": ErrDisk, "no-lease": guard.ErrNoLease, "fenced": guard.ErrFenced, "cannot-ask": guard.ErrUnavailable, "import-keys": ErrImportKeys, "not-enrolled": ErrNotEnrolled,
 	"bug": ErrBug, "material": hsm.ErrMaterial, "wrapped-key": hsm.ErrWrappedKey, "integrity": hsm.ErrIntegrity,
 	"wrong-key": guard.ErrWrongKey, "device": hsm.ErrDevice, "device-closed": hsm.ErrClosed, "dropped": hsm.ErrHandle, "usage-full": usage.ErrFull, "not-forwarded": guard.ErrNotForwarded,
+
+	"state-damaged": fsm.ErrDamaged,
 }
 
 // generalisations are the named errors that are special cases of another named error.
