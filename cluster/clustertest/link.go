@@ -13,7 +13,7 @@ import (
 const (
 	packetBytes      = 1448
 	headerBytes      = 52
-	minRetransmit    = 200 * time.Millisecond // added to the round trip
+	minRetransmit    = 200 * time.Millisecond // a lost packet is sent again after one round trip plus this time
 	synRetransmit    = time.Second
 	maxRetransmitGap = 2 * time.Minute
 )
@@ -25,15 +25,17 @@ func (l link) back() link { return link{l.to, l.from} }
 
 // line holds the latency, loss and bandwidth of a link. Network.mu guards it.
 type line struct {
-	distance      time.Duration // see LayOut
-	delay         time.Duration // see Delay
+	distance      time.Duration // the one-way delay between the two hosts' sites, set by LayOut
+	delay         time.Duration // an additional one-way delay, set by Network.Delay
 	loss          float64
 	random        *rand.Rand
-	bitsPerSecond int64     // zero is unlimited
-	queue         []*packet // packets that wait for bandwidth, sorted by turn; the first is being sent
-	turn          int64     // the turn of the packet that left the queue last
-	mtu           int       // see DropOver; zero is unlimited
-	noDials       bool      // see DropDials
+	bitsPerSecond int64 // the bandwidth; zero means unlimited
+	// queue holds the packets that wait for bandwidth, sorted by packet.turn. The first packet is being sent.
+	queue []*packet
+	// turn is the position in the sending order (see enqueue) of the packet that most recently left the queue.
+	turn    int64
+	mtu     int  // larger packets are dropped (see DropOver); zero means no limit
+	noDials bool // true if new connections cannot be opened (see DropDials)
 }
 
 // packet is a part of the data that a connection has sent. Network.mu guards its times, which only ever move forward.
@@ -43,14 +45,16 @@ type packet struct {
 	sent, arrives time.Time
 }
 
-// Delay delays one direction by d, in addition to SetLatency and LayOut. What was sent before is not affected.
+// Delay adds d to the latency from one host to another, on top of the latency set by SetLatency and LayOut. It does not affect data that
+// was already sent.
 func (n *Network) Delay(from, to string, d time.Duration) {
 	n.change(func() { n.line(link{from, to}).delay = d })
 }
 
-// Lose makes one direction lose a share of its packets, from 0 to below 1. The seed chooses the packets. As with TCP, a lost packet arrives
-// late and holds up the rest of its connection. It is sent again after a round trip and 200 ms, and that wait doubles with each further
-// loss. There is no congestion window, so loss costs less throughput than on a real link.
+// Lose simulates packet loss from one host to another. share is the fraction of packets lost, at least 0 and below 1, and randomSeed
+// determines which packets are lost. As with TCP, a lost packet arrives late and holds up the rest of its connection. It is sent again
+// after a round trip plus 200 ms, and that wait doubles with each further loss. The simulation has no congestion window, so loss costs less
+// throughput than on a real link.
 func (n *Network) Lose(from, to string, share float64, randomSeed uint64) {
 	if share < 0 || share >= 1 {
 		panic(fmt.Sprintf("clustertest: a loss of %v; use Cut for a link that loses everything", share))
@@ -61,19 +65,20 @@ func (n *Network) Lose(from, to string, share float64, randomSeed uint64) {
 	})
 }
 
-// Limit sets the bandwidth of one direction, which its busy connections share equally. Zero removes the limit. What was sent before is
-// not affected.
+// Limit sets the bandwidth from one host to another. Busy connections share it equally, and zero removes the limit. Limit does not affect
+// data that was already sent.
 func (n *Network) Limit(from, to string, bitsPerSecond int64) {
 	n.change(func() { n.line(link{from, to}).bitsPerSecond = bitsPerSecond })
 }
 
-// DropOver makes one direction drop packets of more than mtu bytes, until Heal. As with TCP, such a packet holds up the rest of its
-// connection. Connections that only make small writes go on.
+// DropOver drops all packets larger than mtu bytes from one host to another, until Heal is called. As with TCP, a dropped packet holds up
+// the rest of its connection. Connections that make only small writes keep working.
 func (n *Network) DropOver(from, to string, mtu int) {
 	n.change(func() { n.line(link{from, to}).mtu = mtu })
 }
 
-// DropDials lets one host open no new connection to another until Heal, like a firewall whose table is full. Open connections go on.
+// DropDials prevents one host from opening new connections to another until Heal is called, like a firewall whose connection table is full.
+// Connections that are already open keep working.
 func (n *Network) DropDials(from, to string) {
 	n.change(func() { n.line(link{from, to}).noDials = true })
 }
@@ -113,7 +118,8 @@ func (n *Network) handshakeTime(l link) time.Duration {
 		n.line(l.back()).retransmitDelay(synRetransmit)
 }
 
-// send takes ownership of data, and returns it as packets. turn points to the connection's position in the fair queue; see enqueue.
+// send splits data into packets, computes when each packet arrives, and returns the packets. It takes ownership of data. turn points to the
+// sending connection's position in the link's fair queue; see enqueue.
 func (n *Network) send(l link, data []byte, turn *int64) []*packet {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -138,7 +144,8 @@ func (n *Network) arrival(p *packet) time.Time {
 	return p.arrives
 }
 
-// retransmitDelay returns how much later a packet arrives because it was lost.
+// retransmitDelay decides at random how often a packet is lost, and returns the delay that its retransmissions add. gap is the wait before
+// the first retransmission.
 func (l *line) retransmitDelay(gap time.Duration) (late time.Duration) {
 	for l.loss > 0 && l.random.Float64() < l.loss {
 		late, gap = late+gap, min(2*gap, maxRetransmitGap)
@@ -146,8 +153,10 @@ func (l *line) retransmitDelay(gap time.Duration) (late time.Duration) {
 	return late
 }
 
-// enqueue implements self-clocked fair queueing (Golestani, 1994). A packet's turn is its size plus the later of two turns: the last turn
-// of its connection, and the turn being served. Writes never block, so in a plain FIFO queue a snapshot would hold up every heartbeat.
+// enqueue queues a packet so that all connections share the bandwidth fairly. Writes never block, so in a plain FIFO queue a snapshot would
+// hold up every heartbeat. The algorithm is self-clocked fair queueing (Golestani, 1994), which sends packets in the order of a number
+// called their turn. To compute a new packet's turn, take the turn of its connection's previous packet or of the packet now being sent,
+// whichever is larger, and add the new packet's size.
 func (l *line) enqueue(p *packet, now time.Time, turn *int64) {
 	for len(l.queue) > 0 && !l.queue[0].sent.After(now) {
 		l.turn, l.queue = l.queue[0].turn, l.queue[1:]

@@ -5,7 +5,7 @@ import "time"
 // RoundTrips is a square table of the round trips between sites, in milliseconds. The diagonal applies between the hosts of one site.
 type RoundTrips [][]int
 
-// ThreeSites are about as far apart as Virginia, Frankfurt and Tokyo.
+// ThreeSites returns the round trips between three sites that are about as far apart as Virginia, Frankfurt and Tokyo.
 func ThreeSites() RoundTrips {
 	return RoundTrips{
 		{0, 80, 180},
@@ -14,7 +14,7 @@ func ThreeSites() RoundTrips {
 	}
 }
 
-// FiveSites are ThreeSites, and two more at about the distances of Oregon and São Paulo.
+// FiveSites returns the table of ThreeSites with two more sites, placed roughly in Oregon and São Paulo.
 func FiveSites() RoundTrips {
 	return RoundTrips{
 		{0, 80, 180, 70, 120},
@@ -30,8 +30,8 @@ func (r RoundTrips) OneWay(from, to int) time.Duration {
 	return time.Duration(r[from][to]) * time.Millisecond / 2
 }
 
-// LayOut puts each group of hosts in one site of the table. The distances add to SetLatency and Delay. They replace the distances that an
-// earlier call set for the same hosts.
+// LayOut simulates a cluster that spans several sites. It places the first group of hosts in the table's first site, and so on. The delays
+// between the sites are added to those of SetLatency and Delay. They replace the delays that an earlier LayOut set for the same hosts.
 func (n *Network) LayOut(table RoundTrips, sites ...[]string) {
 	n.change(func() {
 		for i, here := range sites {
