@@ -2,8 +2,9 @@ package lease
 
 import "time"
 
-// Length is what the replicated state says about the length of serving leases. A leader grants leases according to the state that it has
-// applied, and its successor has applied that state too. The two therefore agree, whatever their local settings are.
+// Length is the replicated state's record of how long serving leases last. A leader grants leases according to the state that it has
+// applied, and the next leader has applied that state too. Both leaders therefore assume the same length, whatever their local settings
+// are.
 type Length uint8
 
 const (
@@ -13,18 +14,22 @@ const (
 	Long
 	// Shortening means that new leases are short, while long leases may still be outstanding.
 	Shortening
-	// Unrecorded means that the state cannot hold a length, as below feature level 3. Each leader then decides by its settings.
+	// Unrecorded means that the replicated state cannot store a lease length, which is the case below feature level 3. Each leader then
+	// chooses the length from its own settings.
 	Unrecorded
 )
 
-// Lengths is what a Table needs to choose the length of its grants. The functions are called under the table's lock.
+// Lengths holds the inputs from which a Table chooses the length of the leases that it grants. The table calls the functions while it holds
+// its lock.
 type Lengths struct {
-	// State reads the leader's applied state.
+	// State returns the lease length that is recorded in the leader's applied state.
 	State func() Length
-	// Agreed reports whether every node that could lead next would wait for long leases. It is asked only while the state is
-	// Unrecorded. If it is nil, this leader grants no long lease in that state.
+	// Agreed reports whether it is safe to grant long leases although the state does not record their length. It is safe if every node that
+	// could become the next leader would wait for long leases to expire. Agreed is called only while State returns Unrecorded. If Agreed is
+	// nil, this leader grants no long leases during that time.
 	Agreed func() bool
-	// ShortTerm is Holder.ShortTerm of the leader's own process.
+	// ShortTerm is the term of the last grant that the leader's own process received, if that grant promised that only short leases exist.
+	// Otherwise it is 0. It comes from Holder.ShortTerm.
 	ShortTerm uint64
 }
 
@@ -32,8 +37,9 @@ type Lengths struct {
 // call, the table knows only short leases.
 func (t *Table) Lengths(l Lengths) {
 	t.lengths = l
-	// If the state records no length, only the leader of the immediately preceding term can rule out long leases. After an older term,
-	// another leader may have granted them.
+	// Assume that long leases exist unless they can be ruled out. If the state records no length, that takes a promise from the leader of
+	// the immediately preceding term. A promise from an older term is not enough, because another leader may have granted long leases
+	// since.
 	if state := l.State(); state != Short && (state != Unrecorded || l.ShortTerm+1 != t.term) {
 		t.inheritLong()
 	}
@@ -54,7 +60,8 @@ func (t *Table) grantLength() time.Duration {
 	return t.cfg.Of(state)
 }
 
-// hasOnlyShortLeases returns the value for Grant.OnlyShort.
+// hasOnlyShortLeases reports whether this leader can promise that no long lease exists, and that it will grant none while the state records
+// no length. The promise is sent to nodes as Grant.OnlyShort.
 func (t *Table) hasOnlyShortLeases(now time.Duration) bool {
 	return t.lengths.State() == Unrecorded && t.lengths.Agreed == nil && now > t.longUntil
 }
@@ -66,7 +73,8 @@ func (t *Table) LongExpired() bool {
 	return t.lengths.State() == Shortening && t.clock.Now() > t.longUntil && !t.deposed()
 }
 
-// ShortTerm is the term of the last grant that this process received, if that grant was OnlyShort. Otherwise it is 0.
+// ShortTerm returns the term of the last grant that this process received, if that grant promised that only short leases exist
+// (Grant.OnlyShort). Otherwise it returns 0.
 func (h *Holder) ShortTerm() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
