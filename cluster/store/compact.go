@@ -6,12 +6,14 @@ import (
 	"github.com/conclave-vault/conclave/internal/space"
 )
 
-// DeleteStep is how many old entries are deleted in one transaction. Raft's own writes wait for one step at most.
+// DeleteStep is how many old log entries are deleted in one transaction. During a long deletion, a write by Raft waits for at most one such
+// transaction.
 const DeleteStep = 1024
 
-// compactStep deletes the first DeleteStep entries of a range, if the range is a long prefix of the log. After a bulk import, a snapshot
-// makes Raft delete so many entries that one transaction would hold up every write, including revocations. A range that includes the last
-// entry is never divided. Such a range is a conflict or a replacement of the log, and a crash must not leave part of it behind.
+// compactStep lets a large deletion proceed in small transactions. If the range is a long prefix of the log, it deletes the first
+// DeleteStep entries and returns true. After a bulk import, a snapshot makes Raft delete so many entries that a single transaction would
+// hold up every write, including revocations. A range that includes the log's last entry is never split. Raft deletes such a range to
+// resolve a conflict or to replace the whole log, and a crash must not leave part of it behind.
 func (s *Store) compactStep(lowest, highest uint64) (deleted bool, _ error) {
 	defer s.writingLogs.take()()
 	err := s.fault.refusable(space.Vital, "deleting log entries", func() error {
