@@ -5,18 +5,21 @@ import (
 	"time"
 )
 
-// Timeouts around disk work grow with the measured fsync latency. None of these timeouts bounds a lease or the wait for a lease.
+// Timeouts that cover disk writes grow with the measured fsync latency. Neither the length of a lease nor the wait for a lease depends on
+// these timeouts.
 const (
-	// commitFsyncs is the most fsyncs that a commit waits for: two on the leader and two on a follower, each queued behind another write.
+	// commitFsyncs is the largest number of fsyncs that a commit waits for. A commit needs two fsyncs on the leader and two on a follower,
+	// and each may be queued behind another write.
 	commitFsyncs = 8
-	// electionFsyncs covers a vote on the candidate and then on a voter, at seven fsyncs each, with a margin.
+	// electionFsyncs is the number of fsyncs that an election timeout must allow for. Recording a vote takes seven fsyncs on the candidate
+	// and then seven on a voter. The rest is a margin.
 	electionFsyncs = 20
 	// longestFsync caps the measurement, because a disk that hangs must not make any timeout endless.
 	longestFsync = 5 * time.Second
 )
 
-// fsyncLatency returns the latency of this node's disk, for use in timeouts. Unlike Fitness, it rises after a single slow probe, because a
-// timeout that is too long costs little.
+// fsyncLatency returns the fsync latency of this node's disk, for use in timeouts. Unlike Fitness.DiskLatency, it rises after a single slow
+// probe, because a timeout that is too long costs little.
 func (p *parts) fsyncLatency() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -36,8 +39,9 @@ func (n *Node) fsyncLatencyOf(id NodeID) time.Duration {
 	return 0
 }
 
-// quorumFsync returns the fsync latency of the slowest disk that a majority needs, among the voters that answer probes. lost is
-// the number of fastest voters to treat as gone. A slow minority therefore does not lengthen the timeouts of the other nodes.
+// quorumFsync estimates how long a majority of the voters needs for an fsync. It sorts the voters that answer probes by fsync latency, and
+// returns the latency of the voter that completes a majority. A minority with slow disks therefore does not lengthen the other nodes'
+// timeouts. The argument lost is the number of voters to assume failed, starting with the fastest.
 func (n *Node) quorumFsync(lost int) time.Duration {
 	voters, reports := n.Voters(), n.freshReports()
 	var all []time.Duration
@@ -53,8 +57,8 @@ func (n *Node) quorumFsync(lost int) time.Duration {
 	return all[min(len(voters)/2+lost, len(all)-1)]
 }
 
-// CommitTime is how long the disks of the leader and a majority may now take for a commit. Add it to any timeout around
-// a write.
+// CommitTime returns how long a commit may currently have to wait for disks, both on the leader and on a majority of the voters. Add it to
+// any timeout that covers a write.
 func (n *Node) CommitTime() time.Duration {
 	leader, _ := n.Leader()
 	return commitFsyncs * max(n.fsyncLatencyOf(leader), n.quorumFsync(0))

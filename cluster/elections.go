@@ -8,9 +8,10 @@ import (
 )
 
 const (
-	// longestElection caps the election timeout. Each failed election doubles that timeout, and maxFailedElections caps their count.
+	// The election timeout doubles with each failed election. longestElection is the upper limit of the timeout, and maxFailedElections is
+	// the most failures that are counted.
 	longestElection, maxFailedElections = time.Minute, 7
-	// forgetFailureAfter is how long a leader must last for one failed election to be forgotten.
+	// forgetFailureAfter is how long the cluster must keep a leader before the count of failed elections drops by one.
 	forgetFailureAfter = 30 * time.Second
 )
 
@@ -22,7 +23,9 @@ type election struct {
 	entered         time.Time // when the node entered the term
 	leaderLastKnown time.Time // when the node last knew a leader
 	failed          int
-	calmSince       time.Time // the start of the present period with a leader; it restarts when a failure is forgotten
+	// calmSince is the time since which the node has known a leader without interruption. It is reset whenever such a stable period lowers
+	// the count of failed elections.
+	calmSince time.Time
 }
 
 // observe records the node's term, and whether the node knows that term's leader.
@@ -31,14 +34,15 @@ func (e *election) observe(term uint64, led bool, now time.Time) {
 		if e.open {
 			e.failed = min(e.failed+1, maxFailedElections)
 		}
-		e.open = e.term != 0 // the term in which a process starts is no election
+		e.open = e.term != 0 // the term that a process finds at startup does not count as an election
 		e.term, e.entered, e.calmSince = term, now, now
 	}
 	if !led {
 		e.calmSince = now
 		return
 	}
-	// A quick success shows that slowness did not cause the failures. They are dropped, so that they do not add up on a poor network.
+	// If this election succeeded quickly, the earlier ones did not fail for lack of time. Lower the count of failures, so that the timeout
+	// does not keep growing on an unreliable network.
 	for e.open && e.failed > 0 && LAN().Election<<e.failed > 4*now.Sub(e.entered) {
 		e.failed--
 	}
@@ -53,7 +57,8 @@ type elections struct {
 	latest election
 }
 
-// refreshElection updates the node's election record, and returns it. A term counts from when the node begins to write it to disk.
+// refreshElection brings the node's record of the latest election up to date, and returns the record. A new term is taken into account as
+// soon as the node starts writing it to disk.
 func (n *Node) refreshElection() election {
 	n.elections.mu.Lock()
 	defer n.elections.mu.Unlock()
@@ -66,27 +71,29 @@ func (n *Node) refreshElection() election {
 	return *e
 }
 
-// lengthenElectionTimeout returns the election timeout that allows for the given number of failed elections and for the given fsync
-// latency.
+// lengthenElectionTimeout extends the base election timeout after failed elections or on slow disks. It doubles the timeout for each failed
+// election, and leaves time for electionFsyncs fsyncs, up to longestElection.
 func lengthenElectionTimeout(base time.Duration, failed int, fsync time.Duration) time.Duration {
 	return max(base, min(max(base<<failed, electionFsyncs*fsync), longestElection))
 }
 
-// electionTimeout returns the timeout for raft's next election. Raft reads the timeout at the moment when it gives up on a leader or an
-// election. The result therefore assumes that the leader is lost, and that an open election fails.
+// electionTimeout returns the timeout for raft's next election. Raft reads this value only when it gives up on the current leader or the
+// current election. The calculation therefore assumes that the leader has been lost, and that any election in progress has failed.
 func (n *Node) electionTimeout() time.Duration {
 	e, lost := n.refreshElection(), 0
 	if e.open {
 		e.failed++
 	}
-	if time.Since(e.leaderLastKnown) < n.silenceLimit() { // later, the probes show which voters are left
+	// The probes take a while to notice a lost leader. Until then, assume that one of the voters that seem to answer is gone.
+	if time.Since(e.leaderLastKnown) < n.silenceLimit() {
 		lost = 1
 	}
 	return lengthenElectionTimeout(n.timers().Election, e.failed, max(n.parts.fsyncLatency(), n.quorumFsync(lost)))
 }
 
-// electionTimer tracks raft's election timer, which keeps the timeout that it was started with. Without a restart of that timer, healthy
-// nodes could wait up to two minutes after a split vote, because of a slow disk that they no longer need.
+// electionTimer decides when raft's election timer must be restarted. A running timer keeps the timeout that it was started with, even if a
+// shorter timeout is configured later. Without a restart, healthy nodes could wait up to two minutes after a split vote, only because the
+// timeout once allowed for a slow disk that they no longer depend on.
 type electionTimer struct {
 	longest time.Duration // the longest timeout that the timer may be running with
 	term    uint64        // the term in which the timer was last restarted
@@ -106,9 +113,9 @@ func (t *electionTimer) needsRestart(timeout, usual time.Duration, term uint64) 
 	return true
 }
 
-// disturbsElection reports whether a request is a pre-vote that would cut a slow election short. While the votes are being written, the
-// voters' own timers run out, and raft would let each voter split the vote or start another term. The candidate itself may start again
-// once, because it may not have known how slow the disks are.
+// disturbsElection reports whether rpc is a pre-vote request that would interrupt an election on slow disks. While the voters are still
+// writing their votes, their own election timers expire, and raft would let each of them split the vote or start another term. There is one
+// exception: the current candidate may start over once, because it may not have known how slow the disks are.
 func (t *raftTransport) disturbsElection(rpc raft.RPC) bool {
 	switch q := rpc.Command.(type) {
 	case *raft.RequestVoteRequest:
@@ -123,8 +130,8 @@ func (t *raftTransport) disturbsElection(rpc raft.RPC) bool {
 	return false
 }
 
-// waitToRepeatPreVote pauses for the usual election timeout, and reports whether a pre-vote that was not granted should be
-// repeated. A pre-vote writes nothing, so it need not wait for a lengthened timeout.
+// waitToRepeatPreVote is called after a pre-vote was not granted. If the election timeout has been lengthened, it waits for the normal
+// timeout only, and reports whether to send the pre-vote again. A pre-vote writes nothing to disk, so it does not need the longer timeout.
 func (t *raftTransport) waitToRepeatPreVote(q *raft.RequestPreVoteRequest) bool {
 	n := t.node
 	r, err := n.running()

@@ -8,18 +8,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// prepareEvery is how often a follower makes sure of the connections that an election needs.
+// prepareEvery is how often a follower opens, in advance, the connections that it would need in an election.
 const prepareEvery = 10 * time.Second
 
-// failover replaces a lost leader across sites sooner than raft would. Raft's followers notice the loss after one to three heartbeat
-// timeouts, each at its own moment, and a split vote costs another election timeout. The probes show at once that no member reaches the
-// leader, and which voter has the longest log. That voter starts the election, as if the leader had handed over to it.
+// failover speeds up the replacement of a lost leader in a cluster that spans several sites. In plain raft, each follower notices the loss
+// separately, after one to three heartbeat timeouts, and a split vote costs another election timeout. The probes between members show at
+// once that no member reaches the leader, and which voter has the longest log. That voter starts an election, as if the leader had
+// transferred leadership to it.
 //
-// Raft is safe whenever an election starts, and its own timers remain the fallback.
+// Starting an election at any moment is safe in Raft. If this mechanism fails, raft's own timers still start an election.
 type failover struct {
-	node     *Node
-	leader   NodeID    // the last leader that this node followed
-	term     uint64    // that leader's term; 0 once this node has tried to end the term
+	node   *Node
+	leader NodeID // the last leader that this node followed
+	// term is the term of the last leader that this node followed. It is set to 0 once this node has started an election to replace that
+	// leader, so that it tries only once.
+	term     uint64
 	prepared time.Time // when openConnections last ran
 }
 
@@ -38,7 +41,8 @@ func (f *failover) loop(ctx context.Context) error {
 	return nil
 }
 
-// campaign makes a follower start an election without a pre-vote, unless ctx ends before raft takes the request.
+// campaign makes this follower start an election immediately, without a pre-vote. It does nothing if ctx ends before raft accepts the
+// request.
 func (n *Node) campaign(ctx context.Context) {
 	request := &raft.TimeoutNowRequest{RPCHeader: n.rpcHeader()}
 	select {
@@ -50,7 +54,8 @@ func (n *Node) campaign(ctx context.Context) {
 // leaderQuietFor returns how long this node has heard nothing from the leader's machine. It returns 0 if there is no leader to replace.
 func (f *failover) leaderQuietFor() time.Duration {
 	n := f.node
-	term := n.Term() // read before the leader, so that it is never later than that leader's term
+	// Read the term before the leader. Otherwise an old leader could be recorded together with a newer term.
+	term := n.Term()
 	if leader, known := n.Leader(); known {
 		f.leader, f.term = leader, term
 	}
@@ -70,19 +75,22 @@ func (f *failover) openConnections(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	preparing := &n.teller.all // raft's connections ignore contexts, so shutdown closes them and then waits for this group
+	// Calls on raft's connections cannot be cancelled by a context. Shutdown closes those connections, and then waits for the goroutines in
+	// this group.
+	preparing := &n.teller.all
 	for _, s := range n.servers() {
 		if s.Suffrage != raft.Voter || s.ID == n.self || nodeOf(s.ID) == f.leader || n.links.isUnreachable(nodeOf(s.ID)) {
 			continue
 		}
 		for _, p := range []*pool{n.control, n.bulk} {
-			preparing.Go(func() { _, _ = ask[uint64](ctx, n, p, nodeOf(s.ID), methodEcho, nothing{}) }) // only the connection matters
+			// The call is made only to open the connection, so its result is ignored.
+			preparing.Go(func() { _, _ = ask[uint64](ctx, n, p, nodeOf(s.ID), methodEcho, nothing{}) })
 		}
 		if !own.Votes {
 			continue
 		}
-		for range 3 { // for entries, heartbeats and the pipeline
-			// Raft ignores a message of term 0, and keeps the connection.
+		for range 3 { // raft needs three connections: for entries, for heartbeats and for the pipeline
+			// This request has term 0, so the receiver ignores it. The connection stays open for later use.
 			preparing.Go(func() {
 				_ = n.wire.Load().AppendEntries(s.ID, s.Address, &raft.AppendEntriesRequest{RPCHeader: n.rpcHeader()}, new(raft.AppendEntriesResponse))
 			})
@@ -90,9 +98,9 @@ func (f *failover) openConnections(ctx context.Context) {
 	}
 }
 
-// isBestCandidate reports whether this node should replace the leader. It looks at the members that answer its probes. No such
-// member may reach the leader or know a later term. The voters among them must form a majority with this node, and none
-// of these voters may be a better candidate.
+// isBestCandidate reports whether this node should start an election to replace the leader. It considers only the members that answer its
+// probes, and requires three things. None of those members reaches the leader or knows a later term. The voters among them form a majority
+// together with this node. None of those voters is a better candidate than this node.
 func (f *failover) isBestCandidate(silence time.Duration) bool {
 	n := f.node
 	standing, err := standingOf(n)
@@ -122,7 +130,8 @@ func (f *failover) isBestCandidate(silence time.Duration) bool {
 	return votes > voters/2
 }
 
-// compare orders candidates by their logs, as voters do, and then by fitness and rank.
+// compare returns a positive number if the node that sent r is a better candidate for leader than the node that sent other. As in a raft
+// vote, the more up-to-date log wins. Fitness and then rank break a tie.
 func (r linkReport) compare(other linkReport) int {
 	a, b := r.Standing.Last, other.Standing.Last
 	return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Index, b.Index),

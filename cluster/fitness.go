@@ -8,30 +8,39 @@ import (
 )
 
 const (
-	// lookPeriod is the time between two probes ("looks") of the disk and the HSM device. It is not a round number, so that a periodic
-	// fault does not always fall between two looks. It is below handoverPeriod (see escapeLooks).
+	// lookPeriod is the time between two probes of the disk and of the HSM device. Names in this file call such a probe a "look". The
+	// period is not a round number, so that a periodic fault does not always fall between two probes. It must be shorter than
+	// handoverPeriod; see escapeLooks.
 	lookPeriod = 2900 * time.Millisecond
-	// A disk is slow if slowLooks of the last diskLooks fsyncs took at least slowSync. It is stalled if stalledLooks of them took at least
-	// stalledSync. A busy machine delays some fsyncs that much, but not most fsyncs for half a minute.
+	// A disk is judged by its most recent fsync probes, of which diskLooks are kept. It is slow if slowLooks of them took at least
+	// slowSync, and stalled if stalledLooks of them took at least stalledSync. A machine that is merely busy delays some fsyncs that much,
+	// but does not delay most fsyncs for half a minute.
 	slowSync, stalledSync              = 100 * time.Millisecond, time.Second
 	diskLooks, slowLooks, stalledLooks = 12, 8, 4
-	// muchFaster is the factor by which another disk must be faster to be worth a handover.
+	// muchFaster is how many times faster than the leader's disk another node's disk must be to justify a transfer of leadership.
 	muchFaster = 4
-	// A device fails after deviceStrikes bad looks within longestCalm. They need not be consecutive.
+	// deviceStrikes is the number of failed probes within longestCalm that marks the HSM device as failing. The failures need not be
+	// consecutive.
 	deviceStrikes = 3
-	// A part is fit again after a calm time without a bad look. That time doubles with each early relapse.
+	// An unfit disk or device counts as fit again once it has had no bad probe for a while. That wait starts at firstCalm. It doubles, up
+	// to longestCalm, each time the fault returns soon after a recovery.
 	firstCalm, longestCalm = 30 * time.Second, 4 * time.Minute
-	// A node that was unfit does not claim PreferLeader during a probation, which grows fourfold with each relapse.
+	// After an unfit node recovers, it does not act on its PreferLeader setting during a probation period. The period starts at
+	// firstProbation, and grows fourfold, up to longestProbation, each time the fault returns.
 	firstProbation, longestProbation = time.Minute, time.Hour
 )
 
 // Fitness says how well a node's disk, HSM device and links work, judged by the node's own probes and work. It affects which node leads and
 // which node relays, but never a lease or a vote. The zero value is fit, and also stands for a node of release 0.4 or older.
 type Fitness struct {
-	DiskLatency time.Duration // of an fsync, over the last half minute; one that is still under way counts
+	// DiskLatency is the typical duration of an fsync over the last half minute. An fsync that has not finished yet is included.
+	DiskLatency time.Duration
 	DiskSlow    bool
-	DiskStalled bool // the disk is so slow, or hangs, that a quorum should not depend on it; implies DiskSlow
-	DeviceFails bool // the device does not sign, hangs, or comes and goes, so the node cannot rely on new connections
+	// DiskStalled means that the disk hangs, or is so slow that a quorum should not depend on it. It implies DiskSlow.
+	DiskStalled bool
+	// DeviceFails means that the HSM device fails to sign, hangs, or keeps disconnecting. Every TLS handshake needs the device, so the node
+	// cannot rely on opening new connections.
+	DeviceFails bool
 	// FaultyLinks counts the links that are relayed or impaired. Either end may be at fault, so the count ranks the nodes
 	// but makes no node unfit.
 	FaultyLinks uint32
@@ -40,7 +49,7 @@ type Fitness struct {
 // Fit reports whether the node's disk and device work well.
 func (f Fitness) Fit() bool { return f.grade() == 0 }
 
-// grade grows with the harm that the node would do as a leader.
+// grade rates the harm that the node would do as a leader, from 0 for a fit node to 3 for a node whose HSM device fails.
 func (f Fitness) grade() int {
 	switch {
 	case f.DeviceFails:
@@ -67,9 +76,10 @@ func (f Fitness) shouldTakeOverFrom(leader Fitness) bool {
 	return leader.DeviceFails || leader.DiskLatency >= max(slowSync, muchFaster*f.DiskLatency)
 }
 
-// countsForSuccessorOf reports whether the node counts towards the majority that an unfit leader's successor needs. A new leader needs new
-// connections, and therefore working devices. If its majority includes a disk as slow as the old leader's, every commit still waits, and a
-// successor of release 0.4 times out before it gets that node's vote.
+// countsForSuccessorOf reports whether this node is healthy enough to be part of the majority behind a new leader, when the given unfit
+// leader is replaced. The node's HSM device must work, because a new leader needs new connections. The node must also be fitter than the
+// old leader, or have a much faster disk. With an equally slow disk in the majority, every commit would still wait, and a new leader of
+// release 0.4 would time out before it got that node's vote.
 func (f Fitness) countsForSuccessorOf(leader Fitness) bool {
 	return !f.DeviceFails && (f.grade() < leader.grade() || muchFaster*f.DiskLatency < leader.DiskLatency)
 }
@@ -94,8 +104,9 @@ func (n *Node) MemberFitness() map[NodeID]Fitness {
 	return all
 }
 
-// isShutOut reports whether this node's end of the links is at fault: every link that answers is impaired, in one direction or the other.
-// Like a failing device, such a fault would keep a restarted node from reaching its leader.
+// isShutOut reports whether the network fault is at this node's end. That is the case if no other member reaches this node, or if every
+// link that answers probes is impaired. Like a failing HSM device, such a fault would keep this node from reaching its leader after a
+// restart.
 func (n *Node) isShutOut(own Fitness, reports map[NodeID]linkReport) bool {
 	for _, r := range reports {
 		if _, heard := r.Hears[n.cfg.ID]; heard || r.Distance == unreported {
@@ -121,9 +132,9 @@ func (n *Node) freshReports() map[NodeID]linkReport {
 // parts judges the health of this node's disk and HSM device from the results of their probes (selfprobe.go).
 type parts struct {
 	mu           sync.Mutex
-	syncs        [diskLooks]time.Duration // the latest is last
+	syncs        [diskLooks]time.Duration // the durations of the most recent fsync probes, oldest first
 	latency      time.Duration
-	strikes      [deviceStrikes]time.Time // the device's last bad looks
+	strikes      [deviceStrikes]time.Time // the times of the HSM device's most recent failed probes
 	disk, device sickness
 }
 
@@ -137,14 +148,14 @@ func (p *parts) fitness() Fitness {
 	}
 }
 
-// isPastProbation reports whether the node is fit, and past any probation.
+// isPastProbation reports whether the disk and the HSM device are both fit, and the probation period after their last fault has ended.
 func (p *parts) isPastProbation() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return time.Since(p.disk.until) >= p.disk.probation && time.Since(p.device.until) >= p.device.probation
 }
 
-// noteSync records one look at the disk.
+// noteSync records the duration of one fsync probe, and updates the disk's latency and health.
 func (p *parts) noteSync(took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -160,7 +171,7 @@ func (p *parts) noteSync(took time.Duration) {
 	}
 }
 
-// noteDeviceStrike records a bad look at the device.
+// noteDeviceStrike records a failed probe of the HSM device, and marks the device as failing if such failures are frequent.
 func (p *parts) noteDeviceStrike() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -171,7 +182,8 @@ func (p *parts) noteDeviceStrike() {
 	}
 }
 
-// sickness marks a disk or a device as unfit. It lasts beyond the last bad look, so that a part with an intermittent fault stays unfit.
+// sickness records until when a disk or an HSM device counts as unfit. That time extends beyond the last bad probe, so that hardware with
+// an intermittent fault stays unfit between failures.
 type sickness struct {
 	until           time.Time
 	calm, probation time.Duration

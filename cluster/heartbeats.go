@@ -10,11 +10,14 @@ import (
 
 var errNoHeartbeat = errors.New("the follower has not answered within the heartbeat timeout")
 
-// heartbeats gives a leader across sites more time than raft's LeaderLeaseTimeout, which is fixed when raft starts and is about one round
-// trip there. It sends raft's heartbeats in the background, and reports success while the follower has answered within Timers.Heartbeat.
-// A new leader gets the same help while it opens connections, and while a follower's disk may still be busy with the election.
+// heartbeats keeps a leader from stepping down only because its followers are far away. A raft leader steps down if a majority has not
+// answered within LeaderLeaseTimeout. That timeout is fixed when raft starts, and between sites it is only about one round trip. This
+// transport therefore sends heartbeats in the background, and reports success to raft as long as the follower's last answer is no older
+// than Timers.Heartbeat. It also does this for a new leader that is still opening connections, or whose follower may still be writing the
+// election's results to disk.
 //
-// Raft uses these answers only to decide when to step down, and for VerifyLeader. Commits, leases and ReadIndex do not depend on them.
+// Raft uses the answers to heartbeats only to decide when to step down, and for VerifyLeader. Commits, leases and ReadIndex do not depend
+// on them.
 type heartbeats struct {
 	*raftTransport
 	timers  func() Timers
@@ -22,12 +25,12 @@ type heartbeats struct {
 
 	mu       sync.Mutex
 	term     uint64
-	contacts map[raft.ServerID]*contact // in that term
+	contacts map[raft.ServerID]*contact // the leader's contact with each follower during the current term
 }
 
 type contact struct {
 	began    time.Time // when the term's first message was sent
-	answered time.Time // when the follower last answered; equal to began until it does
+	answered time.Time // when the follower last answered; until its first answer, when the first message was sent
 	busy     bool      // a heartbeat is under way
 }
 
@@ -37,8 +40,9 @@ func (h *heartbeats) AppendEntries(
 ) error {
 	timers, c := h.timers(), h.contactFor(id, q.Term)
 	settling := heartbeat(q) && time.Since(c.began) < h.node.raftDiskTime(nodeOf(id))
-	// Each end of a new connection may wait one Heartbeat for a silent member to vouch for the other end: see inquire. A link that is too
-	// long for the timers gets no such help, which would only make leases and alerts flap.
+	// Allow a new leader two heartbeat timeouts to connect. Each end of a new connection may ask the other members whether its peer belongs
+	// to the cluster (see inquire), and may wait one timeout for a member that is silent. This allowance is not made if the round trip is
+	// too long for the current timers, because it would only make leases and alerts flap.
 	connecting := time.Since(c.began) < 2*timers.Heartbeat && h.node.links.roundTrip(nodeOf(id)) <= Distant
 	if background := timers.acrossSites() || settling || connecting; !heartbeat(q) || !background {
 		return h.noteAnswer(c, h.raftTransport.AppendEntries(id, addr, q, r))
@@ -58,7 +62,8 @@ func (h *heartbeats) AppendEntries(
 }
 
 func (h *heartbeats) sendHeartbeat(id raft.ServerID, addr raft.ServerAddress, q *raft.AppendEntriesRequest, c *contact) {
-	_ = h.noteAnswer(c, h.raftTransport.AppendEntries(id, addr, q, new(raft.AppendEntriesResponse))) // a failure is a missing answer
+	// The error can be ignored. A failed heartbeat leaves c.answered unchanged, so it counts as a missing answer.
+	_ = h.noteAnswer(c, h.raftTransport.AppendEntries(id, addr, q, new(raft.AppendEntriesResponse)))
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c.busy = false

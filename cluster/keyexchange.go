@@ -14,8 +14,9 @@ func isHybrid(group tls.CurveID) bool { return slices.Contains(hybridGroups, gro
 
 func (i *identity) requiresHybrid() bool { return i.hybridOnly != nil && i.hybridOnly() }
 
-// checkKeyExchange is the dialling side's check. The client offers every group and judges the server's choice, because a server that
-// finds no common group answers with an alert that names no cause. The check runs before the client has sent its certificate or any data.
+// checkKeyExchange runs on the dialling side, and rejects a handshake without a hybrid key exchange if one is required. The client offers
+// every group and then checks the server's choice. If it offered only hybrid groups, a server without them would answer with a TLS alert
+// that names no cause. The check runs before the client has sent its certificate or any data.
 func (i *identity) checkKeyExchange(chosen tls.CurveID) error {
 	if i.requiresHybrid() && !isHybrid(chosen) {
 		return classicalGroupError("chose", chosen)
@@ -23,8 +24,9 @@ func (i *identity) checkKeyExchange(chosen tls.CurveID) error {
 	return nil
 }
 
-// limitKeyExchange is the listening side's check. It returns the configuration for a client and, if the handshake is going to fail for
-// lack of a hybrid group, the cause. crypto/tls then sends the alert handshake_failure, as RFC 8446 §4.1.1 requires.
+// limitKeyExchange runs on the listening side, and returns the TLS configuration for one client. If a hybrid key exchange is required, the
+// configuration allows only hybrid groups. If the client offers none of them, cause explains why the handshake is going to fail. crypto/tls
+// then sends the alert handshake_failure, as RFC 8446 §4.1.1 requires.
 func (i *identity) limitKeyExchange(c *tls.Config, offered []tls.CurveID) (limited *tls.Config, cause error) {
 	if !i.requiresHybrid() {
 		return c, nil
@@ -37,7 +39,8 @@ func (i *identity) limitKeyExchange(c *tls.Config, offered []tls.CurveID) (limit
 	return limited, cause
 }
 
-// maxNamedGroups bounds what an unauthenticated client can put into an error, so that the advice after it fits into a log line.
+// maxNamedGroups limits how many of a client's TLS groups an error message lists. Otherwise an unauthenticated client could make the list
+// so long that the advice at the end of the message would not fit into a log line.
 const maxNamedGroups = 4
 
 func classicalGroupError(did string, groups ...tls.CurveID) error {

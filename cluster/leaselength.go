@@ -8,16 +8,18 @@ import (
 	"github.com/conclave-vault/conclave/cluster/lease"
 )
 
-// LeaseChange is what a leader wants the state to record about the length of serving leases.
+// LeaseChange is a leader's request to change the length of serving leases in the replicated state.
 type LeaseChange struct {
 	To lease.Length // Long, Shortening or Short
-	// Shortened is set if To is Short. It is the index, from Config.LeaseLength, after which the leader waited out the long leases.
+	// Shortened is set only if To is Short. It is the log index at which the shortening began, as returned by Config.LeaseLength. The
+	// leader has waited for all long leases to expire since that index.
 	Shortened uint64
 	Reason    string
 }
 
-// Length returns the length of serving leases, and the longest time that a restriction waits for a lost node that holds a lease. Below
-// feature level 3, both values follow from this node's last grant.
+// Length returns the current length of serving leases. It also returns wait, the longest time that a restriction (such as a revocation) may
+// have to wait for an unreachable node's lease to expire. Below feature level 3 the state records no length, so both values are inferred
+// from the last lease that this node was granted.
 func (l *Leases) Length() (length, wait time.Duration) {
 	granted, _ := l.cfg.LeaseLength()
 	outstanding := lease.Long
@@ -42,8 +44,9 @@ func (l *Leases) lengths() lease.Lengths {
 	return all
 }
 
-// allSetFar reports whether every other member is set to WAN(). Any member may run release 0.3 when it leads next, and would then wait only
-// for the lease length of its own setting.
+// allSetFar reports whether every other member is configured with the WAN() timers. While the state records no lease length, long leases
+// are safe only in that case. Any member could become the next leader while running release 0.3, and would then wait only for the lease
+// length that its own configuration implies.
 func (l *Leases) allSetFar() bool {
 	members := l.cfg.Members()
 	l.node.links.mu.Lock()
@@ -60,8 +63,9 @@ func (l *Leases) allSetFar() bool {
 	return true
 }
 
-// noteRenewalDeadline infers the setting of a node of release 0.3, which does not report it, from the deadline of the node's renewal. The
-// deadline is 0.56 s with the short lease and 1.9 s with the long lease, and delays can only shorten it.
+// noteRenewalDeadline works out whether a node of release 0.3 is configured for long leases, which that release does not report. It uses
+// the deadline of the node's lease renewal request, which is 0.56 s with short leases and 1.9 s with long leases. Network delays can only
+// shorten the remaining time, so a short deadline is never mistaken for a long one.
 func (l *Leases) noteRenewalDeadline(ctx context.Context, from NodeID) {
 	deadline, limited := ctx.Deadline()
 	l.node.links.mu.Lock()
@@ -71,7 +75,8 @@ func (l *Leases) noteRenewalDeadline(ctx context.Context, from NodeID) {
 	}
 }
 
-// lengthLoop adjusts the lease length in the replicated state to the round trips, while this node leads.
+// lengthLoop keeps the lease length in the replicated state suited to the round trips between the nodes. It acts only while this node is
+// the leader.
 func (l *Leases) lengthLoop(ctx context.Context) error {
 	for pause(ctx, probePeriod) {
 		change, wanted := l.wantedLength()
@@ -90,11 +95,13 @@ func (l *Leases) lengthLoop(ctx context.Context) error {
 	return nil
 }
 
-// wantedLength returns the change of lease length that is due, if any. It gives the same answer on every leader, so that unequal settings
-// do not make the length change with the leader.
+// wantedLength returns the change of lease length that the leader should propose now, and false if none is needed. It uses the reports of
+// all members, so every leader reaches the same answer. Otherwise, if nodes had different settings, the length would change whenever the
+// leader did.
 func (l *Leases) wantedLength() (LeaseChange, bool) {
 	table := l.table()
-	length, shortened := l.cfg.LeaseLength() // read before the table is asked, whose answer must be about this index
+	// Read the state before calling table.LongExpired below, so that its answer applies to the shortening that began at this index.
+	length, shortened := l.cfg.LeaseLength()
 	if table == nil || length == lease.Unrecorded || l.cfg.ChangeLease == nil || len(l.cfg.Members()) == 0 {
 		return LeaseChange{}, false
 	}

@@ -17,63 +17,78 @@ import (
 const (
 	// Distant is the round trip above which two nodes are in different sites.
 	Distant = 10 * time.Millisecond
-	// remoteRoundTrip is the round trip at which the LAN() timers stop working. Load alone cannot cause it, so a short measurement is enough.
+	// remoteRoundTrip is the round trip at which the LAN() timers stop working. Load alone cannot make a round trip this long, so a few
+	// recent samples are enough to detect it.
 	remoteRoundTrip = 50 * time.Millisecond
-	// probePeriod is the time between two probes of a member. Across sites it is half as long, because a cut must be noticed in time.
+	// probePeriod is the time between two probes of a member. A cluster that spans several sites probes twice as often, so that it notices
+	// a broken link in time.
 	probePeriod = 500 * time.Millisecond
-	// silentProbes is the number of probe periods without an answer after which a link is silent. Across sites, that is 1.5 s.
+	// silentProbes is how many probe periods may pass without an answer before a link counts as silent. In a cluster that spans several
+	// sites, they add up to 1.5 s.
 	silentProbes = 6
-	// The round trip is estimated as the lowest of several samples, because load and retransmissions can only add to it.
+	// A link's round trip is estimated as the lowest of several samples, because load and retransmissions can only lengthen a sample. A
+	// first estimate needs firstSamples. The estimate is the minimum of the last recentSamples, or of all keptSamples if the recent minimum
+	// is below remoteRoundTrip.
 	firstSamples, recentSamples, keptSamples = 3, 30, 240
 )
 
 // Link is what this node knows of the path to another member.
 type Link struct {
-	To        NodeID
-	RoundTrip time.Duration // measured on the direct path; 0 until then. A silent link keeps its last value
-	Steady    bool          // RoundTrip rests on enough samples to act on it
-	Silent    bool          // the direct path does not answer now
-	Impaired  bool          // the direct path answers but fails its trials, and neither node's HSM is failing
-	Via       NodeID        // the member that relays this node's connections; empty if they are direct, or no member can
+	To NodeID
+	// RoundTrip is the round-trip time of the direct path, or 0 if it has not been measured yet. It keeps its last value while the link is
+	// silent.
+	RoundTrip time.Duration
+	// Steady means that RoundTrip is based on enough samples to be relied on.
+	Steady bool
+	// Silent means that the member currently does not answer on the direct path.
+	Silent bool
+	// Impaired means that the direct path answers probes, but fails the tests with large packets or new connections (trials.go). It is not
+	// set if either node's HSM is failing, because the HSM may be the cause.
+	Impaired bool
+	// Via is the member that relays this node's connections to To. It is empty if the connections are direct, or if no member can relay
+	// them.
+	Via NodeID
 }
 
 // linkReport is the answer to a probe. A node of release 0.3 sends no report, which leaves the zero value.
 type linkReport struct {
 	Distance distance
-	// Hears lists the members that the node reaches directly and could relay to, with their round trips.
+	// Hears lists the members that the reporting node reaches directly, with the round trip to each. The node can relay connections to
+	// these members.
 	Hears    map[NodeID]time.Duration
 	Term     uint64
 	Standing Standing
 	Rank     rank
 	Fitness  Fitness
-	Fsync    time.Duration // see parts.fsyncLatency
+	Fsync    time.Duration // the fsync latency of the reporting node's disk; see parts.fsyncLatency
 }
 
-// links probes every other member on a direct connection. It needs no leader, and its results never decide whether a lease is valid.
+// links monitors the network paths to all other members, by probing each member on a direct connection. It works without a leader. Its
+// results never decide whether a lease is valid.
 type links struct {
 	node   *Node
 	probes *pool
 
-	sidelined atomic.Bool // see isSidelined
+	sidelined atomic.Bool // true while network faults make this node unfit to lead; see isSidelined
 
 	mu       sync.Mutex
 	peers    map[NodeID]*peerLink
-	unprobed map[raft.ServerID]*route // see firstRoute
+	unprobed map[raft.ServerID]*route // routes to machines that are not probed yet; see firstRoute
 }
 
-// peerLink is guarded by links.mu, except for its atomic fields.
+// peerLink is the state of this node's link to one other member. links.mu guards all fields except the atomic ones.
 type peerLink struct {
 	server            raft.Server
 	answered          atomic.Pointer[time.Time] // when bytes last came in on a direct connection that this node dialed
 	lastProbeReceived atomic.Pointer[time.Time] // when the peer's last probe came in
 
-	addr            string          // where the peer last proved its key
-	samples         []time.Duration // the latest is last
+	addr            string          // the address at which the peer last authenticated with its key
+	samples         []time.Duration // the durations of recent probes, oldest first
 	roundTrip       time.Duration
-	healthySince    time.Time // since when the link has been neither silent nor impaired
+	healthySince    time.Time // the time since which the link has been neither silent nor impaired
 	report          linkReport
 	reported        time.Time
-	hasLongDeadline bool // see noteRenewalDeadline
+	hasLongDeadline bool // the peer's lease renewals imply long leases; see noteRenewalDeadline
 	route           *route
 	trials          trials
 }
@@ -113,8 +128,9 @@ func (n *Node) probeEvery() time.Duration {
 // silenceLimit is how long a member may leave probes unanswered before its link counts as cut.
 func (n *Node) silenceLimit() time.Duration { return silentProbes * n.probeEvery() }
 
-// loop probes the members, and acts on the results. A probe does not wait for the previous probe. A sudden delay therefore interrupts the
-// answers only once, and TCP notices a lost packet when the next probe is sent.
+// loop probes the members periodically, and adjusts routes and timers to the results. Each probe is sent without waiting for the answer to
+// the previous probe. A sudden rise in latency therefore causes only one gap in the answers. It also lets TCP detect a lost packet as soon
+// as the next probe is sent.
 func (l *links) loop(ctx context.Context) error {
 	defer l.endTrials()
 	var probing sync.WaitGroup
@@ -242,8 +258,9 @@ func (s *peerServer) probe(ctx context.Context, _ *nothing) (*answer[linkReport]
 	return answered(ctx, report, err)
 }
 
-// reachableMembers returns the value for linkReport.Hears. It leaves out a member that has only just returned, so that no node relays to
-// that member while direct connections are still being made.
+// reachableMembers returns the members that this node reaches directly, with the round trip to each, for linkReport.Hears. It leaves out a
+// member that has only just become reachable again. Otherwise other nodes would switch to a relay while their direct connections to that
+// member were still being opened.
 func (l *links) reachableMembers(silence time.Duration) map[NodeID]time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,11 +10,14 @@ import (
 )
 
 const (
-	// messagesPerRoundTrip is the highest rate of messages with entries: see pipeline.batchPause.
+	// messagesPerRoundTrip is the most messages with log entries that are sent to a follower during one round trip. See
+	// pipeline.batchPause.
 	messagesPerRoundTrip = 32
-	// pipelineAppends and pipelineNotices bound the unanswered messages with and without entries.
+	// pipelineAppends limits how many messages with log entries may await an answer at once. pipelineNotices is the same limit for messages
+	// without entries.
 	pipelineAppends, pipelineNotices = messagesPerRoundTrip + 8, 2 * messagesPerRoundTrip
-	// raftInFlight is so large that the raft library's own queues never fill. Its pipeline deadlocks when it blocks on those queues.
+	// raftInFlight is the limit on unanswered messages that is passed to the raft library. It exceeds the sum of the two limits above, so
+	// that the library's queues never fill. The library's pipeline deadlocks if it blocks on a full queue.
 	raftInFlight = pipelineAppends + pipelineNotices + 2
 )
 
@@ -22,28 +25,31 @@ var errPipelineEnded = errors.New("the pipeline has ended")
 
 // pipeline sends entries and commits to a distant follower on one connection, without waiting for the answer to each message.
 //
-// The pipeline reads the log itself, and raft's requests only wake it. The reason is that raft sends one batch for each
-// new write, whatever the batch's size and however much of the log is left to send. Raft counts the entries of the
-// answered requests as replicated, and it is given the requests that were really sent. After any failure, raft goes on
-// with AppendEntries from the last answered entry, and then opens a new pipeline.
+// Raft's requests are not sent as they are. They only wake the pipeline, which reads the entries from the log itself. The reason is that
+// raft sends just one batch for each new write, however small the batch is and however much of the log remains to be sent. Raft treats the
+// entries of an answered request as replicated, so the pipeline returns each answer together with the request that it really sent. After
+// any failure, raft calls AppendEntries to resume from the last acknowledged entry, and then opens a new pipeline.
 type pipeline struct {
 	node      *Node
 	transport *raftTransport
 	to        raft.ServerID
 	wire      raft.AppendPipeline
 
-	appends, notices chan struct{} // one token for each unanswered message
-	wake             chan struct{} // there may be entries or a commit to send
-	probe            chan struct{} // raft wants a message sent, even if there is nothing new
+	// appends and notices are semaphores that limit the unanswered messages. appends counts the messages with log entries, and notices
+	// counts the messages without.
+	appends, notices chan struct{}
+	wake             chan struct{} // signals that there may be new entries or a new commit index to send
+	probe            chan struct{} // signals that raft wants a message sent, even if there is nothing new
 	answers          chan raft.AppendFuture
 	failed, closed   chan struct{}
 
-	lastAnswerTime atomic.Int64 // how long the last answer to entries took
+	lastAnswerTime atomic.Int64 // how long the follower took to answer the last message with entries
 	start          sync.Once
 	running        sync.WaitGroup
 }
 
-// AppendEntriesPipeline implements raft.Transport. Within a site one message at a time is cheaper, because it makes larger batches.
+// AppendEntriesPipeline implements raft.Transport. It declines to open a pipeline to a follower in the same site. There it is cheaper to
+// send one message at a time, because the entries then form larger batches.
 func (t *raftTransport) AppendEntriesPipeline(id raft.ServerID, addr raft.ServerAddress) (raft.AppendPipeline, error) {
 	if t.node.links.roundTrip(nodeOf(id)) <= Distant {
 		return nil, raft.ErrPipelineReplicationNotSupported
@@ -62,7 +68,8 @@ func (t *raftTransport) AppendEntriesPipeline(id raft.ServerID, addr raft.Server
 	return p, nil
 }
 
-// AppendEntries implements raft.AppendPipeline, and never blocks. The first request says where to begin.
+// AppendEntries implements raft.AppendPipeline, and never blocks. The first request sets the log position at which sending starts. Later
+// requests only wake the sending goroutine.
 func (p *pipeline) AppendEntries(q *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	p.start.Do(func() {
 		first := *q
@@ -78,7 +85,7 @@ func (p *pipeline) AppendEntries(q *raft.AppendEntriesRequest, _ *raft.AppendEnt
 	} else {
 		poke(p.wake)
 	}
-	return unanswered{}, nil // raft looks only at what Consumer delivers
+	return unanswered{}, nil // raft ignores this future, and reads the answers from Consumer
 }
 
 // Consumer implements raft.AppendPipeline.
@@ -91,8 +98,8 @@ func (p *pipeline) Close() error {
 	return p.wire.Close()
 }
 
-// send sends messages until the pipeline fails or is closed. Each message continues the previous message, and the first
-// continues at next.PrevLogEntry.
+// send replicates the log to the follower until the pipeline fails or is closed. It starts with the entry after next.PrevLogEntry, and each
+// message continues where the previous message ended.
 func (p *pipeline) send(next raft.AppendEntriesRequest) {
 	r, err := p.node.running()
 	if err != nil {
@@ -156,7 +163,7 @@ func (p *pipeline) window(entries bool) chan struct{} {
 	return p.notices
 }
 
-// read returns the entries for one message, from first up to last at most.
+// read returns as many log entries as fit into one message, starting at index first and going no further than index last.
 func (p *pipeline) read(first, last uint64) (entries []*raft.Log, _ error) {
 	for i, size := first, 0; i <= last; i++ {
 		entry := new(raft.Log)

@@ -13,7 +13,8 @@ import (
 // change them, and the two ends prove their keys to each other as on a direct connection. A relay can delay or drop messages, as any
 // network can, so no rule of Raft or of the leases depends on it.
 
-// maxRelayed bounds the connections that this node relays for one member. It allows several for each peer that the member cannot reach.
+// maxRelayed limits the connections that this node relays on behalf of one member. The limit leaves room for several connections to each
+// peer that the member cannot reach directly.
 const maxRelayed = 8 * maxConnsPerPeer
 
 var errNoRelay = errors.New("cluster: this node relays only to members that it reaches")
@@ -28,7 +29,8 @@ func (n *Node) serveRelay(ctx context.Context) error {
 			return nil //nolint:nilerr // the queue fails only when it is closed
 		}
 		relaying.Go(func() {
-			defer func() { _ = conn.Close() }() // the dialling member sees the closed connection
+			// Closing the connection is how the dialling member learns that relaying has failed or ended.
+			defer func() { _ = conn.Close() }()
 			if err := n.relay(ctx, conn); err != nil {
 				n.log.Debug("a connection was not relayed", "err", err)
 			}
@@ -44,7 +46,7 @@ func (n *Node) relay(ctx context.Context, from net.Conn) error {
 	var copying sync.WaitGroup
 	for _, way := range [][2]net.Conn{{from, to}, {to, from}} {
 		copying.Go(func() {
-			_, _ = io.Copy(way[1], way[0]) // the two ends see what failed
+			_, _ = io.Copy(way[1], way[0]) // the error is ignored, because both ends notice the closed connection
 			_, _ = to.Close(), from.Close()
 		})
 	}
@@ -52,12 +54,13 @@ func (n *Node) relay(ctx context.Context, from net.Conn) error {
 	return nil
 }
 
-// dialOnward reads a relay request, and connects to the member that it names. It dials only an address at which that member has proved its
-// key to this node. Members may claim any address, and the relay must not carry their bytes to other services.
+// dialOnward reads a relay request, and connects to the member that the request names. It dials only an address at which that member has
+// already authenticated to this node. A member can advertise any address, so without this rule the relay could be used to send data to
+// unrelated services.
 func (n *Node) dialOnward(ctx context.Context, from net.Conn) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { _ = from.Close() })() // ends the read below
+	defer context.AfterFunc(ctx, func() { _ = from.Close() })() // on a timeout, this unblocks readName below
 	name, err := readName(from)
 	if err != nil {
 		return nil, err
@@ -73,7 +76,8 @@ func (n *Node) dialOnward(ctx context.Context, from net.Conn) (net.Conn, error) 
 	return to, nil
 }
 
-// readName reads byte by byte, because what follows the name belongs to the relayed connection.
+// readName reads the name of the target member from a relay request, up to a newline. It reads one byte at a time, because the bytes after
+// the newline belong to the relayed connection.
 func readName(from io.Reader) (NodeID, error) {
 	var name []byte
 	for next := make([]byte, 1); len(name) <= maxNodeBytes; name = append(name, next[0]) {

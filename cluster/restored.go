@@ -8,18 +8,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// restorePoint joins the log to the last snapshot that the state was restored from. Raft v1.7.3 keeps its log when it installs a snapshot,
-// even if the two conflict (hashicorp/raft#697). It would reject the entries that follow the snapshot, and be sent that snapshot without
-// end. As a leader it could later send its uncommitted entries to a follower, as if they were committed.
+// restorePoint keeps the log consistent with the last snapshot that the state was restored from. It works around a bug: Raft v1.7.3 keeps
+// its log when it installs a snapshot, even if the log conflicts with the snapshot (hashicorp/raft#697). The node would then reject the
+// entries that follow the snapshot, and be sent the same snapshot again and again. If it later became leader, it could send its uncommitted
+// entries to a follower as if they were committed.
 type restorePoint struct {
 	disk     *disk
 	snapshot atomic.Pointer[raft.SnapshotMeta]
 }
 
-// restored deletes the entries that the latest snapshot covers, unless the log agrees with it. Raft waits for this call. The call is
-// repeated at each start, which completes it after a crash.
+// restored is called after a snapshot has been restored. Unless the log agrees with the latest snapshot, it deletes the log entries that
+// the snapshot covers. Raft waits for this call. It is also called at every startup, in case a crash interrupted it.
 //
-// Later entries must stay, because raft remembers its last index and would not find them. The leader's next entry replaces them.
+// Entries after the snapshot must stay, because raft remembers the last index of its log and would fail to find them. They are replaced
+// when the leader sends its next entry.
 func (p *restorePoint) restored() error {
 	snapshot, err := latest(p.disk.snapshots)
 	if err != nil {
@@ -42,7 +44,9 @@ func (p *restorePoint) restored() error {
 	return nil
 }
 
-// match makes raft skip the log comparison for a request that continues the snapshot, because the log may lack the snapshot's last entry.
+// match lets a follower accept the entries that directly follow the restored snapshot. Raft would look up the request's previous entry in
+// the log, which may lack the snapshot's last entry. match therefore clears the previous index and term of such a request, which makes raft
+// skip that check.
 func (p *restorePoint) match(q *raft.AppendEntriesRequest) {
 	if s := p.snapshot.Load(); s != nil && q.PrevLogEntry == s.Index && q.PrevLogTerm == s.Term {
 		q.PrevLogEntry, q.PrevLogTerm = 0, 0

@@ -15,20 +15,20 @@ import (
 // returnToDirectAfter is how long a direct link must work before connections return to it. Each change of route closes the connections.
 const returnToDirectAfter = 10 * time.Second
 
-// route is one path to a member, direct or through a relay. Leaving a route closes its connections and cancels its dials, which would
-// otherwise wait for their timeouts.
+// route is one network path to a member, either direct or through a relay. When this node switches to another route, it "leaves" the old
+// one: it closes that route's connections and cancels its dials, which would otherwise hang until they time out.
 type route struct {
-	via   NodeID // empty: direct
+	via   NodeID // the member that relays; empty for a direct route
 	left  chan struct{}
 	mu    sync.Mutex
-	conns map[*routeConn]struct{} // nil once left
+	conns map[*routeConn]struct{} // the open connections; nil after leave has been called
 }
 
 func newRoute(via NodeID) *route {
 	return &route{via: via, left: make(chan struct{}), conns: make(map[*routeConn]struct{})}
 }
 
-// addConn adds a connection to the route. It returns false if the route has been left.
+// addConn adds a connection to the route. It returns false if this node has already switched to another route.
 func (p *route) addConn(c *routeConn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -45,15 +45,15 @@ func (p *route) leave() {
 	p.mu.Unlock()
 	close(p.left)
 	for c := range all {
-		_ = c.Close() // its user sees the error
+		_ = c.Close() // the code that uses the connection gets an error on its next read or write
 	}
 }
 
-// routeConn is a connection below TLS that this node has dialed.
+// routeConn is an outgoing connection to a member, underneath the TLS session with that member.
 type routeConn struct {
 	net.Conn
 	route  *route    // nil if the connection belongs to no route
-	direct *peerLink // the link that notes when bytes arrive; nil if the connection is relayed
+	direct *peerLink // the link on which Read records the arrival of data; nil if the connection is relayed
 }
 
 func (c *routeConn) Read(b []byte) (int, error) {
@@ -110,7 +110,8 @@ func (l *links) chooseRoutes(silence time.Duration) {
 	}
 }
 
-// detour returns the round trip to a member through a relay, and whether that relay reaches the member now. The caller holds l.mu.
+// detour reports whether the member via can currently relay to the member to, and returns the round trip of that relayed path. The caller
+// holds l.mu.
 func (l *links) detour(via, to NodeID, silence time.Duration) (time.Duration, bool) {
 	relay := l.peers[via]
 	if relay == nil || via == to || !relay.hasFreshReport(silence) || relay.trials.impaired() {
@@ -120,8 +121,8 @@ func (l *links) detour(via, to NodeID, silence time.Duration) (time.Duration, bo
 	return relay.roundTrip + onward, hears
 }
 
-// bestRelay returns the fittest relay to a member. Among equally fit relays, it prefers the shortest detour. If no relay reaches the
-// member, it returns the argument otherwise. The caller holds l.mu.
+// bestRelay chooses the member that should relay connections to the given member. It prefers the fittest relay, and then the shortest round
+// trip. If no relay reaches the member, it returns the fallback passed as otherwise. The caller holds l.mu.
 func (l *links) bestRelay(to, otherwise NodeID, silence time.Duration) NodeID {
 	var best NodeID
 	var shortest time.Duration
@@ -205,7 +206,8 @@ func (n *Node) dialOn(ctx context.Context, on *route, proto string, to raft.Serv
 		if err != nil {
 			return nil, err
 		}
-		// Only after the handshake: bytes from another host at that address must not count as the member's answer.
+		// From now on, data on this connection counts as a sign that the member is reachable. This must wait until the handshake has
+		// succeeded, because a different host might be answering at that address.
 		raw.direct = n.links.noteProvedAddr(to, addr)
 		return conn, nil
 	})
@@ -214,7 +216,9 @@ func (n *Node) dialOn(ctx context.Context, on *route, proto string, to raft.Serv
 		return nil, err
 	}
 	n.members.places.note(machineIn(to.ID), addr)
-	n.port.known.note(hostOf(conn.RemoteAddr())) // the member will also dial this node from that host
+	// Remember the member's host, so that the port treats connections from there as likely to come from a member. The member will dial this
+	// node from the same host.
+	n.port.known.note(hostOf(conn.RemoteAddr()))
 	return conn, nil
 }
 
@@ -239,8 +243,8 @@ func (l *links) noteProvedAddr(to raft.Server, addr string) *peerLink {
 	return p
 }
 
-// dialRelay asks a route's relay for a connection to a member. The request is the member's name and a newline. The relay does not answer
-// it, which saves a round trip: it starts copying, or closes the connection.
+// dialRelay asks the route's relay for a connection to a member. The request consists of the member's name and a newline. To save a round
+// trip, the relay sends no reply. It either starts forwarding data or closes the connection.
 func (n *Node) dialRelay(ctx context.Context, on *route, to raft.Server) (net.Conn, error) {
 	relay, err := n.members.locate(on.via)
 	if err != nil {

@@ -13,14 +13,15 @@ import (
 	"github.com/conclave-vault/conclave/internal/space"
 )
 
-// look is the state of a probe: how long it has taken so far, and its error once it has returned.
+// look is one observation of a disk or HSM probe. It holds how long the probe has taken so far and, if the probe has returned, its error.
 type look struct {
 	took time.Duration
 	err  error
 }
 
-// keepProbing runs probe repeatedly, and passes one look to the function note in every lookPeriod. A probe cannot be cancelled, so it runs
-// in a goroutine that spawn starts. The next probe does not begin until the previous probe has returned.
+// keepProbing runs probe repeatedly until ctx ends. Once per lookPeriod it calls note, with either the probe's result or the time for which
+// the probe has been hanging. A probe cannot be cancelled, so it runs in its own goroutine, which is started by spawn. The next probe does
+// not begin until the previous probe has returned.
 func keepProbing(ctx context.Context, spawn func(func()), probe func() error, note func(look)) {
 	var began time.Time // zero while no probe is under way
 	returned := make(chan look, 1)
@@ -45,9 +46,11 @@ func keepProbing(ctx context.Context, spawn func(func()), probe func() error, no
 	}
 }
 
-// probeDevice signs with the node's key, as every new connection does.
+// probeDevice checks the HSM device periodically until ctx ends. Each check makes a signature with the node's key, as every new connection
+// must.
 func (n *Node) probeDevice(ctx context.Context) error {
-	digest := sha256.Sum256([]byte("conclave/v1/fitness")) // this text is not a message of any protocol
+	// The signature cannot be misused, because this text is not a valid message in any protocol.
+	digest := sha256.Sum256([]byte("conclave/v1/fitness"))
 	sign := func() error {
 		_, err := n.cfg.Key.Sign(rand.Reader, digest[:], crypto.SHA256)
 		return err
@@ -67,8 +70,8 @@ func (n *Node) probeDevice(ctx context.Context) error {
 	return nil
 }
 
-// probeDisk times an fsync beside raft's storage, because an idle node would otherwise learn of a bad disk only when
-// a revocation or an election needs it.
+// probeDisk periodically measures an fsync on the disk that holds raft's storage. Otherwise an idle node would discover a bad disk only
+// when a revocation or an election needs to write to it.
 func (n *Node) probeDisk(ctx context.Context) error {
 	sync := n.disk.syncScratch(n.cfg.DataDir)
 	if n.cfg.Storage != nil {
@@ -76,26 +79,29 @@ func (n *Node) probeDisk(ctx context.Context) error {
 			sync = func() error { return nil }
 		}
 	}
-	keepProbing(ctx, n.teller.all.Go, sync, func(l look) { // shutdown waits for it after the handover
+	// Shutdown waits for a running disk probe, but only after the node has handed over its leadership.
+	keepProbing(ctx, n.teller.all.Go, sync, func(l look) {
 		if l.err != nil && !space.Full(l.err) { // a full disk has its own alert
 			if !n.parts.fitness().DiskSlow {
 				n.log.Warn("the disk has failed a check", "err", l.err)
 			}
 			l.took = max(l.took, stalledSync)
 		}
-		n.parts.noteSync(max(l.took, n.disk.fault.Waiting()/2)) // one of raft's writes takes two fsyncs
+		// If one of raft's own writes is waiting for the disk, count that too. Such a write takes two fsyncs, so its time is halved.
+		n.parts.noteSync(max(l.took, n.disk.fault.Waiting()/2))
 	})
 	return nil
 }
 
-// syncScratch returns a function that writes and syncs an unlinked file. That function shares no lock with raft's writes.
+// syncScratch returns the disk probe: a function that writes to a scratch file and syncs it. The file is unlinked as soon as it is created.
+// The probe shares no lock with raft's writes.
 func (d *disk) syncScratch(dir string) func() error {
 	var scratch *os.File
 	return func() (err error) {
 		if scratch == nil {
 			path := filepath.Join(dir, "probe")
 			if scratch, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600); err != nil {
-				return nil // a lack of descriptors says nothing about the disk, and the next probe tries again
+				return nil // running out of file descriptors is not a disk fault; the next probe tries again
 			}
 			d.files = append(d.files, scratch)
 			if err := os.Remove(path); err != nil {

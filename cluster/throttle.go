@@ -10,34 +10,40 @@ import (
 )
 
 const (
-	// A follower's window is minWindow, plus what it has confirmed within its round trip and queueTime. On a link with spare capacity
-	// the window grows with each round trip. On a full link, entries queue for queueTime and the time that minWindow takes: together
-	// half a second at 2 Mbit/s, well below the 1.25 s after which a node that lacks a restriction gets no lease.
+	// A follower's window is the number of unconfirmed bytes at which new writes start to wait. It is minWindow, plus the bytes that the
+	// follower confirmed during the last round trip plus queueTime. On a link with spare capacity, the window therefore grows with each
+	// round trip. On a saturated link, an entry queues for queueTime plus the time needed to send minWindow bytes. That is half a second at
+	// 2 Mbit/s. It must stay well below 1.25 s, after which a node that has not received a restriction gets no lease.
 	minWindow = 64 << 10
 	queueTime = 250 * time.Millisecond
-	// longestRoundTrip keeps a queue in the network, which lengthens the measured round trip, from enlarging the window further.
+	// longestRoundTrip caps the round trip that is used to size a follower's window. Queueing in the network lengthens the measured round
+	// trip, which would otherwise enlarge the window and cause still more queueing.
 	longestRoundTrip = 500 * time.Millisecond
-	// stallTime is how long, beyond two round trips, a follower may make no progress and still hold writers back. It outlasts a
-	// retransmission, because even a short moment without throttling can admit entries that take a slow link many seconds.
+	// A follower that makes no progress for stallTime plus two round trips counts as stalled, and writers stop waiting for it. stallTime is
+	// longer than a TCP retransmission, because even a brief pause in throttling can admit more entries than a slow link carries in many
+	// seconds.
 	stallTime = time.Second
-	// Writes of up to smallWrite bytes, such as a symmetric key or a wallet's signature, go before larger writes. Even a slow link carries
-	// hundreds of them within maxSmallDelay. Both delays are bounded, so that no follower can stop the cluster's writes.
+	// A write of up to smallWrite bytes, such as a symmetric key or a wallet's signature, is admitted before larger writes. A small write
+	// waits at most maxSmallDelay, in which even a slow link carries hundreds of them. A larger write waits at most maxLargeDelay. These
+	// limits ensure that no follower can stop the cluster's writes.
 	smallWrite                   = 2 << 10
 	maxSmallDelay, maxLargeDelay = 2500 * time.Millisecond, 10 * time.Second
-	// maxOwed bounds the unconfirmed entries that are remembered for one follower. That many entries exceed any window that matters.
+	// maxOwed limits how many unconfirmed entries the throttle tracks for one follower. Forgetting older entries is harmless, because this
+	// many entries already overfill any realistic window.
 	maxOwed = 8192
 )
 
-// throttle slows bulk writers to the pace of the slowest serving follower in another site. A majority commits without that follower,
-// which would then get each restriction too late to keep its lease.
+// throttle slows bulk writes to the pace of the slowest follower that serves clients in another site. A majority can commit without that
+// follower, so it could otherwise fall far behind. It would then receive each restriction (such as a revocation) too late to keep its
+// serving lease.
 type throttle struct {
 	node *Node
 
 	mu       sync.Mutex
 	term     uint64
-	backlogs map[NodeID]*backlog // in that term
+	backlogs map[NodeID]*backlog // the backlog of each follower that can delay writes, for the current term
 	admitted int                 // bytes of the writes that were admitted and have not finished
-	waiting  []*waitingWrite     // in the order of admission
+	waiting  []*waitingWrite     // the delayed writes, in the order in which they will be admitted
 }
 
 type waitingWrite struct {
@@ -45,18 +51,20 @@ type waitingWrite struct {
 	admitted chan struct{}
 }
 
-// backlog is what one follower has yet to confirm. Sizes are bytes of entries' data.
+// backlog tracks the log entries that one follower has not confirmed yet. All sizes count the bytes of the entries' data.
 type backlog struct {
 	roundTrip      time.Duration
 	confirmedIndex uint64
-	owed           []owedEntry // committed, and not confirmed
+	owed           []owedEntry // the committed entries that the follower has not confirmed
 	owedSize       int
-	receipts       []receipt // the latest is last
-	received       int       // the sum of the receipts
-	// credit lets writers use half of the bytes that a follower confirms while its backlog exceeds its window, as after an outage. The
-	// follower catches up with the other half, and writers need not wait until it has caught up.
-	credit       int
-	heard, moved time.Time // when the follower last answered, and when it last confirmed an entry or owed none
+	receipts       []receipt // the follower's recent confirmations, oldest first
+	received       int       // the total size of the receipts
+	// credit is the number of bytes that may be written although the follower's window is full, as it is after an outage. Half of the bytes
+	// that the follower confirms during that time become credit. The follower therefore still catches up, but writers need not wait until
+	// it has finished.
+	credit int
+	// heard is when the follower last answered. moved is when it last confirmed an entry, or last had no entries to confirm.
+	heard, moved time.Time
 }
 
 type owedEntry struct {
@@ -69,9 +77,9 @@ type receipt struct {
 	size int
 }
 
-// Throttle delays a write of the given size while a serving follower in another site has too much to catch up on.
-// Within one site, it delays the write until a slot is free. A leader calls it before Propose for writes that can wait,
-// never for a restriction, and calls done when the write has ended. The only error is that of ctx.
+// Throttle delays a write of the given size while a follower that serves clients in another site is too far behind. If all nodes are in one
+// site, it instead limits the number of concurrent writes; see takeWriteSlot. A leader calls Throttle before Propose for writes that can
+// wait, but never for a restriction. It must call done when the write has ended. Throttle fails only if ctx ends.
 func (n *Node) Throttle(ctx context.Context, size int) (done func(), err error) {
 	if n.links.longestKnownRoundTrip() <= Distant {
 		return n.takeWriteSlot(ctx)
@@ -108,7 +116,8 @@ func (n *Node) Throttle(ctx context.Context, size int) (done func(), err error) 
 	return done, nil
 }
 
-// change runs f under the lock, and then admits the writes that fit. Heartbeats call it often enough to notice a stalled follower.
+// change runs f under the lock, and then admits as many waiting writes as the followers have room for. It is called for every answered
+// heartbeat, which is often enough to release the writers when a follower has stalled.
 func (t *throttle) change(f func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -119,7 +128,8 @@ func (t *throttle) change(f func()) {
 	}
 }
 
-// reserve counts a write as admitted if every follower has room or credit.
+// reserve tries to admit a write of the given size, and reports whether it did. Every follower must either have room in its window or have
+// credit left (see backlog.credit).
 func (t *throttle) reserve(size int) bool {
 	now := time.Now()
 	for _, b := range t.backlogs {
@@ -214,7 +224,8 @@ func (b *backlog) confirm(q *raft.AppendEntriesRequest, admitted int, now time.T
 	}
 }
 
-// isWindowFull reports whether the follower makes progress, and the admitted writes fill its window.
+// isWindowFull reports whether new writes should wait for this follower. They should if its unconfirmed entries and the writes already
+// admitted fill its window. It returns false for a stalled follower, so that such a follower does not block writes.
 func (b *backlog) isWindowFull(admitted int, now time.Time) bool {
 	for len(b.receipts) > 0 && now.Sub(b.receipts[0].at) > b.roundTrip+queueTime {
 		b.receipts, b.received = b.receipts[1:], b.received-b.receipts[0].size

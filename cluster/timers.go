@@ -9,16 +9,20 @@ import (
 	"github.com/conclave-vault/conclave/cluster/lease"
 )
 
-// Timers of raft. A node uses LAN() or WAN(), whichever fits the round trips, unless Config.Timers overrides that.
+// Timers holds raft's timeouts. A node chooses between LAN() and WAN() from the measured round trips, unless Config.Timers is set.
 type Timers struct {
-	Heartbeat   time.Duration // a follower that hears nothing for this long asks for votes
-	Election    time.Duration // a candidate without a result for this long asks again; ≥ Heartbeat
-	LeaderLease time.Duration // a leader without contact to a majority for this long steps down; ≤ Heartbeat
-	// Commit is how soon followers learn of a commit that no other entry follows. A follower that waits for it learns sooner (tell.go).
+	// Heartbeat is how long a follower waits to hear from the leader before it asks for votes.
+	Heartbeat time.Duration
+	// Election is how long a candidate waits for a result before it asks for votes again. It must be at least Heartbeat.
+	Election time.Duration
+	// LeaderLease is how long a leader may be out of contact with a majority before it steps down. It must be at most Heartbeat.
+	LeaderLease time.Duration
+	// Commit is how long an idle leader waits before it tells the followers about the latest commit. A follower that is waiting for that
+	// commit is told sooner; see tell.go.
 	Commit time.Duration
 }
 
-// LAN is for nodes in one site.
+// LAN returns the timers for a cluster whose nodes are all in one site.
 func LAN() Timers {
 	return Timers{
 		Heartbeat: 500 * time.Millisecond, Election: 500 * time.Millisecond,
@@ -26,8 +30,8 @@ func LAN() Timers {
 	}
 }
 
-// WAN is for sites with round trips of up to 400 ms. Raft sends a heartbeat after at most a fifth of Heartbeat. That interval must stay
-// below the shortest LeaderLease that these timers can be combined with (see raftTimers).
+// WAN returns the timers for a cluster that spans sites with round trips of up to 400 ms. Raft sends heartbeats at intervals of up to a
+// fifth of Heartbeat. That interval must stay below LeaderLease, including the shorter LeaderLease that raftTimers may substitute.
 func WAN() Timers {
 	return Timers{
 		Heartbeat: 2 * time.Second, Election: 2 * time.Second,
@@ -37,16 +41,25 @@ func WAN() Timers {
 
 func (t Timers) acrossSites() bool { return t.Heartbeat > LAN().Heartbeat }
 
-// distance is how far apart the cluster's nodes are, by one node's setting or measurements. When nodes disagree, the larger value wins.
+// distance is one node's view of how far apart the cluster's nodes are. It comes from the node's configuration or from its measured round
+// trips. When nodes disagree, the largest value is used.
 type distance uint8
 
 const (
-	unreported distance = iota // the node runs release 0.3, or has not answered
-	near                       // all of the node's links are steadily short, or it is set to LAN()
-	undecided                  // too few samples, or a round trip just below Distant, which must not make the lease flap
-	seemsFar                   // a link is long by its first samples: enough for timers, which are cheap to change
-	far                        // a link is steadily long
-	setFar                     // the node is set to WAN()
+	// unreported means that the node has not answered, or runs release 0.3, which reports no distance.
+	unreported distance = iota
+	// near means that all of the node's round trips are consistently short, or that the node is configured with LAN().
+	near
+	// undecided means that there are too few samples, or that a round trip is only just below Distant. It leaves the lease length
+	// unchanged, so that a borderline link does not make the length flap.
+	undecided
+	// seemsFar means that the first samples of a link show a long round trip. That is enough to switch raft's timers, which are cheap to
+	// change, but not the lease length.
+	seemsFar
+	// far means that a link has a consistently long round trip.
+	far
+	// setFar means that the node is configured with WAN().
+	setFar
 )
 
 // distance returns the distance that this node's own setting or measurements give.
@@ -91,10 +104,11 @@ func (n *Node) largestDistance() (distance, NodeID) {
 	return largest, by
 }
 
-// AcrossSites reports whether this node uses the longer timers now.
+// AcrossSites reports whether this node currently uses the longer timers that are meant for a cluster that spans several sites.
 func (n *Node) AcrossSites() bool { return n.timers().acrossSites() }
 
-// timers returns the timers that fit the distance. Slow disks and failed elections change only raftTimers.
+// timers returns the configured timers or, if none are configured, the timers that suit the distance between the nodes. It does not allow
+// for slow disks or failed elections; raftTimers does.
 func (n *Node) timers() Timers {
 	switch {
 	case n.cfg.Timers != Timers{}:
@@ -108,11 +122,12 @@ func (n *Node) timers() Timers {
 // connectTime bounds the wait for a connection to a node.
 func (n *Node) connectTime() time.Duration { return min(4*n.timers().Heartbeat, handshakeTimeout) }
 
-// answerTime bounds the wait for an answer that a node gives at once, such as a grant or a fence. It is less than twice
-// Node.eighthOfLease, so that a lost message costs one renewal and not the lease.
+// answerTime is the timeout for a call that the other node answers immediately, such as a lease grant or a fence. It is less than a quarter
+// of the lease length, so that a lost message makes only one renewal fail, and the lease does not expire.
 func (n *Node) answerTime() time.Duration { return n.eighthOfLease() * 3 / 2 }
 
-// eighthOfLease returns an eighth of the lease length that goes with the present timers.
+// eighthOfLease returns an eighth of the length of a serving lease. It assumes long leases if this node uses the timers for several sites,
+// and short leases otherwise.
 func (n *Node) eighthOfLease() time.Duration {
 	if n.AcrossSites() {
 		return n.cfg.Lease.Of(lease.Long) / 8
@@ -124,30 +139,34 @@ func (n *Node) eighthOfLease() time.Duration {
 func (n *Node) raftTimers() Timers {
 	t := n.timers()
 	if n.cfg.Timers == (Timers{}) {
-		// Raft cannot reload LeaderLease, which must not exceed any Heartbeat. Across sites, heartbeats.go makes up the difference.
+		// Raft cannot change LeaderLease while it runs, and requires it to be at most Heartbeat. The value must therefore suit the short
+		// LAN() timers too. When the cluster spans several sites, heartbeats.go gives the leader the extra time that it needs.
 		t.LeaderLease = LAN().Heartbeat
 	}
-	t.Election = max(t.Election, n.electionTimeout()) // only Election grows, because heartbeats do not wait for a disk
+	// Slow disks and failed elections lengthen only the election timeout, because heartbeats do not wait for a disk.
+	t.Election = max(t.Election, n.electionTimeout())
 	switch {
 	case n.behind.Load():
 		t.Heartbeat, t.Election = never, never
 	case n.IsLeader():
-		// A leader uses Heartbeat only to space its heartbeats, and a follower may still have the short timers.
+		// On a leader, Heartbeat only determines how often heartbeats are sent. Keep it short, because a follower may still be using the
+		// LAN() timers.
 		t.Heartbeat = min(t.Heartbeat, max(t.LeaderLease, LAN().Heartbeat))
 	}
 	return t
 }
 
-// fitTimers chooses the timers by what the members report, and gives them to raft. It needs no leader. A long lease in the state counts
-// too, so that a restarted node does not have to measure first.
+// fitTimers chooses the LAN or WAN timers from the distances that the members report, and passes them to raft. It works without a leader.
+// It also chooses the WAN timers if the replicated state records long leases, so that a restarted node need not measure the round trips
+// first.
 func (n *Node) fitTimers() error {
 	n.fitting.Lock()
 	defer n.fitting.Unlock()
 	extent, _ := n.largestDistance()
 	length, _ := n.cfg.LeaseLength()
 	distant := extent >= seemsFar || length == lease.Long
-	// If the state cannot record a length, the lease stays short. A short lease does not outlast a failover with the longer timers, so they
-	// are used only where the short timers cannot work.
+	// If the replicated state cannot record a lease length, leases stay short. With the WAN timers, a short lease would expire before a
+	// failover is complete. Use the WAN timers only if the round trips are too long for the LAN timers to work at all.
 	if length == lease.Unrecorded {
 		distant = n.links.longestKnownRoundTrip() > remoteRoundTrip
 	}
@@ -160,7 +179,8 @@ func (n *Node) fitTimers() error {
 	}
 	want := n.raftTimers()
 	if n.electionTimer.needsRestart(want.Election, n.timers().Election, n.term()) {
-		// Raft restarts a running election timer only when Heartbeat falls.
+		// Raft restarts a running election timer only when Heartbeat decreases. Raise Heartbeat by a nanosecond here, so that the final
+		// reload below decreases it again.
 		above := want.Heartbeat + time.Nanosecond
 		if err := reloadTimers(r, above, max(above, want.Election)); err != nil {
 			return err

@@ -11,7 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// transferPoll is how often a transfer checks what it waits for. Writes are refused meanwhile, so it is short.
+// transferPoll is how often a leadership transfer checks its progress. The interval is short because the leader refuses writes during a
+// transfer.
 const transferPoll = 2 * time.Millisecond
 
 var (
@@ -20,15 +21,17 @@ var (
 	errNotFollowing = errors.New("the successor does not follow the caller in that term")
 )
 
-// transfer is the state of this node's leadership transfer, which replaces raft's. In raft v1.7.3, a second attempt at a follower that
-// does not answer can block a goroutine permanently, and the node then refuses all writes in every term that it leads (hashicorp/raft#696).
+// transfer is the state of a leadership transfer from this node. This package does not use raft's own transfer, because of a bug in raft
+// v1.7.3 (hashicorp/raft#696). There, a second attempt to transfer to an unresponsive follower can block a goroutine permanently. The node
+// then refuses all writes whenever it is the leader.
 type transfer struct {
-	active atomic.Bool  // new writes are refused, so that the successor can catch up
-	writes atomic.Int64 // requests that raft has not answered yet
+	active atomic.Bool  // true during a transfer, when new writes are refused so that the successor can catch up
+	writes atomic.Int64 // the number of writes that raft has not answered yet
 }
 
-// transferTo hands the leadership to a voter, or to any voter if the name is empty. It returns nil once this node has stopped leading.
-// Each of its two phases takes at most an election timeout, plus the time that the disks need.
+// transferTo hands the leadership to the named voter, or to any voter if the name is empty. It returns nil once this node has stopped
+// leading. It first waits for a successor to have the whole log, and then for that successor to take over. Each wait lasts at most an
+// election timeout, plus the time that the disks need.
 func (n *Node) transferTo(ctx context.Context, to NodeID) error {
 	r, err := n.running()
 	if err != nil {
@@ -42,8 +45,8 @@ func (n *Node) transferTo(ctx context.Context, to NodeID) error {
 
 	var successor raft.Server
 	for began := time.Now(); successor.ID == ""; {
-		// A write that is under way may still extend the log. The wait for such writes is bounded, because a stuck state machine never
-		// answers them, and must not prevent the transfer.
+		// Let writes in progress finish before choosing a successor, because they may still extend the log. Wait for only half of the time
+		// limit, because a stuck state machine never finishes them, and must not prevent the transfer.
 		if n.transfer.writes.Load() == 0 || time.Since(began) > limit/2 {
 			successor = n.chooseSuccessor(to, term, r.LastIndex())
 		}
@@ -75,9 +78,10 @@ func (n *Node) transferTo(ctx context.Context, to NodeID) error {
 	return nil
 }
 
-// askToTakeOver asks the successor to start an election. It uses the probes' connection, which is open and never busy. Raft's transport
-// dials if its connections are in use, as they mostly are across sites, and a leader whose device fails cannot complete a handshake. That
-// transport is the fallback for a successor that answers no probes, or whose release lacks the method (0.5 and earlier).
+// askToTakeOver asks the successor to start an election. It sends the request on the connection used for probes, which is already open and
+// never busy. Raft's transport would have to dial if its connections are in use, as they usually are between sites, and a leader with a
+// failing HSM device cannot complete a handshake. Raft's transport is used only as a fallback: if the successor does not answer probes, or
+// runs release 0.5 or earlier, which lacks this call.
 func (n *Node) askToTakeOver(ctx context.Context, successor raft.Server, term uint64) error {
 	id := nodeOf(successor.ID)
 	if _, answers := n.freshReports()[id]; answers {
@@ -90,7 +94,9 @@ func (n *Node) askToTakeOver(ctx context.Context, successor raft.Server, term ui
 	return n.transport.Load().TimeoutNow(successor.ID, successor.Address, request, new(raft.TimeoutNowResponse))
 }
 
-// takeOver obeys only the current leader, because guests may also call, and a request may arrive late.
+// takeOver handles a leader's request that this node start an election. It accepts the request only from the current leader in the current
+// term. The check is needed because nodes that have only just joined (guests) can also make this call, and because a request may arrive
+// late.
 func (s *peerServer) takeOver(ctx context.Context, term *uint64) (*answer[nothing], error) {
 	n := s.node
 	if leader, _ := n.Leader(); leader != caller(ctx) || !n.follows(*term) {
@@ -103,9 +109,10 @@ func (s *peerServer) takeOver(ctx context.Context, term *uint64) (*answer[nothin
 	return answered(ctx, nothing{}, ctx.Err())
 }
 
-// chooseSuccessor returns a voter that has answered recently and has the log up to index last, or the zero value if there is no such voter.
-// If a name is given, only that voter is considered. The fittest voter is preferred. Equally fit voters take turns, so that two leaders do
-// not hand over to each other without end.
+// chooseSuccessor picks the voter to transfer leadership to, or returns the zero value if none qualifies. A voter qualifies if it has
+// answered recently and has the log up to index last. If a name is given, only that voter is considered. The fittest voter is preferred.
+// Among equally fit voters, the next one after this node in raft's configuration is chosen, so that two nodes do not pass the leadership
+// back and forth forever.
 func (n *Node) chooseSuccessor(name NodeID, term, last uint64) raft.Server {
 	servers := n.servers()
 	after := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == n.self }) + 1

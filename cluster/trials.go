@@ -13,16 +13,21 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// A probe is small, and uses a connection that is already open. A trial tests what a probe cannot: it sends a full-size packet in each
-// direction, and sometimes opens a new connection for it. Trials have their own connections, because one lost packet stalls a connection.
+// A trial is a test of a link that finds faults which the regular probes miss. A probe is small, and uses a connection that is already
+// open. A trial sends a full-size packet in each direction, and sometimes opens a new connection to do so. Trials have their own
+// connections, because one lost packet stalls a connection.
 const (
-	// trialPeriod is the time between two rounds of trials. It is half as long while a link is in doubt.
+	// trialPeriod is the time between two rounds of trials on a link. It is halved after a failed round, until the link either passes again
+	// or counts as impaired.
 	trialPeriod = 3 * time.Second
-	// handshakePeriod is longer, because each handshake costs a signature in the HSMs of both nodes.
+	// handshakePeriod is the time between two trials that open a new connection on a healthy link. It is longer than trialPeriod, because
+	// each handshake costs a signature in the HSMs of both nodes.
 	handshakePeriod = 20 * time.Second
-	// A relay is tried after relayRounds without a success, and the link is impaired after impairedRounds: within 9 s of a fault.
+	// After relayRounds failed rounds of trials, the node tests whether a relay works better. After impairedRounds, the link counts as
+	// impaired. That happens within 9 s of a fault.
 	relayRounds, impairedRounds = 3, 5
-	// These sizes fill an Ethernet frame and a jumbo frame. Between sites, only new connections use the larger one, to save bandwidth.
+	// frameBytes and jumboBytes are the sizes of a trial's message, chosen to fill an Ethernet frame and a jumbo frame. To save bandwidth
+	// between sites, jumboBytes is used there only for the trial of a new connection.
 	frameBytes, jumboBytes = 1500, 9216
 )
 
@@ -30,18 +35,24 @@ var errTrialSize = errors.New("cluster: the trial is too large")
 
 // trials is the state of one link's trials. It is guarded by links.mu.
 type trials struct {
-	began  time.Time // when the last round began
-	kept   *pool     // the last new connection that passed a trial; nil before the first
-	opened time.Time // when that connection passed; zero if a new connection is due at once
-	// A round counts as failed from its start until it passes, so that a trial that hangs does not delay the verdict.
-	failed  int    // rounds since the link last passed every trial that was due
-	stalled int    // rounds since any direct connection carried a trial
-	relay   NodeID // a member through which a trial has passed since the link failed
+	began time.Time // when the last round began
+	// kept is the most recently opened connection that passed a trial. It stays open for later trials, and is nil if there is no such
+	// connection.
+	kept *pool
+	// opened is when the kept connection passed its first trial. It is zero if the next round must open a new connection.
+	opened time.Time
+	// failed counts the rounds since the link last passed all the trials of a round. A round counts as failed from its start until it
+	// passes, so that a hanging trial does not delay the detection of a fault.
+	failed int
+	// stalled counts the rounds since a trial last passed on any direct connection, whether old or new.
+	stalled int
+	// relay is a member that has successfully relayed a trial since the direct link began to fail.
+	relay NodeID
 }
 
 func (t *trials) impaired() bool { return t.failed >= impairedRounds }
 
-// replaceKept replaces the kept connection.
+// replaceKept closes the connection that is kept open for trials, if any, and keeps conn instead. conn may be nil.
 func (t *trials) replaceKept(conn *pool) {
 	if t.kept != nil {
 		t.kept.close()
@@ -115,13 +126,14 @@ func (l *links) tryKept(ctx context.Context, p *peerLink, conn *pool, size int) 
 	case passed:
 		t.failed, t.stalled = 0, 0
 	case t.kept == conn:
-		t.replaceKept(nil) // gRPC would go on dialing
+		t.replaceKept(nil) // close the failed connection, or gRPC would keep redialling it
 		t.opened = time.Time{}
 	}
 }
 
-// tryRelay runs a trial through a relay, before the route changes to that relay. If the fault is in a node, such as a lost HSM, no relay
-// helps, and a change of route would close the only connections that still work.
+// tryRelay tests the path through a relay before any connections are moved to that relay. The test is needed because the fault may be in a
+// node instead of the network, such as a lost HSM. No relay helps then, and changing the route would close the only connections that still
+// work.
 func (l *links) tryRelay(ctx context.Context, p *peerLink, via NodeID) {
 	conn := trialConn(func(ctx context.Context, to raft.Server) (net.Conn, error) {
 		return l.node.dialThrough(ctx, newRoute(via), protoNode, to)
@@ -139,7 +151,8 @@ func trialConn(dial func(context.Context, raft.Server) (net.Conn, error)) *pool 
 	return newPool(dial, func() time.Duration { return handshakeTimeout })
 }
 
-// runTrial reports whether a member answers a trial. A refusal is an answer too: release 0.4 does not know the method.
+// runTrial sends a message of the given size to a member, and reports whether the member answered. A refusal counts as an answer, because
+// release 0.4 does not know this call.
 func (l *links) runTrial(ctx context.Context, p *peerLink, from *pool, size int) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*handshakeTimeout)
 	defer cancel()
@@ -178,7 +191,7 @@ func (l *links) impaired(id NodeID) bool {
 	return l.peers[id] != nil && l.peers[id].trials.impaired()
 }
 
-// endTrials closes the kept connections. The caller ensures that no trial is running.
+// endTrials closes the connections that were kept open for trials. The caller ensures that no trial is running.
 func (l *links) endTrials() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -187,9 +200,10 @@ func (l *links) endTrials() {
 	}
 }
 
-// isSidelined reports whether none of this node's links carries full-size messages, while another voter reaches a majority without this
-// node. Such a node must not lead: its heartbeats would arrive and prevent an election, but its entries would not arrive. The verdict takes
-// two rounds longer than the switch to a relay, so that the other members' reports can show whether they share the fault.
+// isSidelined reports whether network faults make this node unfit to lead. That is the case if none of its links carries full-size
+// messages, while another voter reaches a majority without this node. As a leader, this node would prevent elections with its small
+// heartbeats, but could not replicate entries. The function waits two more rounds of trials than the switch to a relay does, so that the
+// other members have time to report whether they have the same fault.
 func (l *links) isSidelined() bool {
 	silence, voters := l.node.silenceLimit(), l.node.Voters()
 	l.mu.Lock()

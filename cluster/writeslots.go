@@ -6,18 +6,19 @@ import (
 )
 
 const (
-	// writeSlots bounds the writes that a leader works on at once within a site. Go's scheduler has no priorities, so
-	// hundreds of runnable writers can delay heartbeats past their timeout, above all during a garbage collection.
+	// writeSlots limits how many writes a leader processes at once when all nodes are in one site. Go's scheduler has no priorities, so
+	// hundreds of runnable writers can delay heartbeats past their timeout, especially during a garbage collection.
 	writeSlots = 64
-	// slotShares is the weight of a whole slot in Node.writing.
+	// slotShares is the number of units of the semaphore Node.writing that make up one write slot. Dividing a slot into units lets a write
+	// occupy only part of a slot.
 	slotShares = 1024
-	// With a CommitTime above slowCommit, a write mostly waits for disks, and takes proportionally less of a slot.
-	// The slots therefore always allow about 500 writes a second.
+	// slowCommit is the CommitTime above which a write spends most of its time waiting for disks. The longer commits take beyond that, the
+	// smaller the part of a slot that each write occupies. The slots therefore always allow about 500 writes a second.
 	slowCommit = 128 * time.Millisecond
 )
 
-// takeWriteSlot waits for a slot, in the order of arrival. After maxSmallDelay the write proceeds without a slot, so that stuck writes
-// cannot stop other writes. It fails only if ctx ends.
+// takeWriteSlot waits until the leader has capacity for another concurrent write. Writes are served in the order of arrival. After
+// maxSmallDelay a write proceeds without a slot, so that stuck writes cannot block other writes. takeWriteSlot fails only if ctx ends.
 func (n *Node) takeWriteSlot(ctx context.Context) (release func(), err error) {
 	shares := int64(slotShares * slowCommit / max(n.CommitTime(), slowCommit))
 	limited, cancel := context.WithTimeout(ctx, maxSmallDelay)
