@@ -2,8 +2,8 @@ package fsm
 
 import "strings"
 
-// AddsAccess reports whether an earlier event may have given access that this state still has. An administrative change counts unless
-// it is known to give none, so a new command is listed by default.
+// AddsAccess reports whether a past event may have granted access that is still in effect in this state. It assumes that every
+// administrative change grants access, unless the change is known not to. A newly added command is therefore reported by default.
 func (s *State) AddsAccess(e Event) bool {
 	switch e.Action {
 	case ActionGrant, "grant.review":
@@ -20,15 +20,16 @@ func (s *State) AddsAccess(e Event) bool {
 		return s.revocationOf(e) != nil
 	case "authority.deny":
 		return e.From == "denied"
-	case "key.set-address-list": // the event of a tightening carries its command
+	case "key.set-address-list": // only a change that restricts payments stores its command in the event
 		return len(e.Command) == 0
 	case "key.set-rules":
 		return !e.onlyTightens()
 	case resetFactor:
 		return true
-	case "key.create", "key.rotate", ActionCreateObject, ActionRekeyObject: // only the cluster knows the new material
+	// New key material gives no access by itself, because only the cluster knows it. The event counts only if it names users.
+	case "key.create", "key.rotate", ActionCreateObject, ActionRekeyObject:
 		return e.Fields().Has("users")
-	case ActionActivate: // unless it is part of a creation
+	case ActionActivate: // an activation adds access, unless it happened as part of the version's creation
 		k := s.KeyRecordByID(KeyID(e.SubjectID))
 		return !k.lacks(e.Version) && e.Version > 0 && k.Versions[e.Version-1].CreatedAt != e.Time
 	}

@@ -8,42 +8,47 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
-// Sizes of the changes of address lists.
+// These constants limit how many addresses one command may carry.
 const (
-	// MaxChangedAddresses bounds one ChangeAddressList, so that its addresses fit into a request for approval and into an event.
+	// MaxChangedAddresses is the most addresses in one ChangeAddressList command. They must all fit into an approval request and into an
+	// event.
 	MaxChangedAddresses = 250
-	// MaxStagedAddresses bounds one StageAddresses, because a request to the API has at most 4096 items.
+	// MaxStagedAddresses is the most addresses in one StageAddresses command. An API request can hold at most 4096 items.
 	MaxStagedAddresses = 4000
 )
 
-// ChangeAddressList adds addresses to a list or removes them, and creates the list if it is new. Adding to an allow list, or removing from
-// a deny list, needs the approvers of every wallet that uses the list. The opposite changes take effect like a revocation.
+// ChangeAddressList adds addresses to a list or removes them, and creates the list if it is new. A change that permits more payments
+// (adding to an allow list, or removing from a deny list) needs the approvers of every wallet that uses the list. A change that restricts
+// payments needs no approval, and takes effect like a revocation.
 type ChangeAddressList struct {
 	Name      string   `cbor:"1,keyasint,omitempty"`
 	Kind      ListKind `cbor:"2,keyasint,omitzero"`
 	Remove    bool     `cbor:"3,keyasint,omitempty"`
 	Addresses []string `cbor:"4,keyasint,omitempty"`
-	// Staged and Count stand for the staged addresses, in place of Addresses: see AddressLists.Hash.
+	// Staged and Count are set instead of Addresses if the addresses were uploaded earlier with StageAddresses. Staged is the hash of those
+	// addresses (see AddressLists.Hash), and Count is their number.
 	Staged [32]byte `cbor:"5,keyasint,omitzero"`
 	Count  uint32   `cbor:"6,keyasint,omitempty"`
 	Delete bool     `cbor:"7,keyasint,omitempty"` // deletes the whole list; refused while a wallet uses it
 	Reason string   `cbor:"8,keyasint,omitempty"`
 }
 
-// StageAddresses uploads one piece of a large change that needs approvers. The piece has no effect until a ChangeAddressList names
-// the hash of all staged addresses.
+// StageAddresses uploads one batch of addresses for a change that needs approval and is too large for a single command. The staged
+// addresses have no effect until a ChangeAddressList command names the hash of all of them.
 type StageAddresses struct {
-	Name      string   `cbor:"1,keyasint,omitempty"`
-	Kind      ListKind `cbor:"2,keyasint,omitzero"`
-	Stage     string   `cbor:"3,keyasint,omitempty"` // pieces with another label are discarded
+	Name string   `cbor:"1,keyasint,omitempty"`
+	Kind ListKind `cbor:"2,keyasint,omitzero"`
+	// Stage is a label that all batches of one change share. Addresses that were staged for this list under a different label are
+	// discarded.
+	Stage     string   `cbor:"3,keyasint,omitempty"`
 	Addresses []string `cbor:"4,keyasint,omitempty"`
 }
 
 func (c ChangeAddressList) concerns(_ *State, r *Resource) { r.Name = KeyName(c.Name) }
 func (c StageAddresses) concerns(_ *State, r *Resource)    { r.Name = KeyName(c.Name) }
 
-// basis returns the index at which the list was created. It leaves out the list's contents, because otherwise every address that a
-// sanctions feed adds would close the pending requests.
+// basis returns the fact about the list that an approval request depends on: the log index at which the list was created. The list's
+// contents are left out on purpose. Otherwise pending requests would be closed whenever a sanctions feed added an address.
 func (c ChangeAddressList) basis(s *State) any {
 	return cmp.Or(s.AddressLists().Get(c.Name), &AddressList{}).Created
 }
@@ -71,7 +76,8 @@ func (x *execution) openList(name string, kind ListKind, addresses []string, max
 	return *l, nil
 }
 
-// checkListRoom returns an error if the added addresses would exceed the limit of one list or staged change, or that of all lists.
+// checkListRoom returns an error if adding addresses would exceed a size limit. The list, or its staged change, now holds has addresses and
+// would grow by more. The total of all lists would grow by moreInAll.
 func (s *State) checkListRoom(name string, has uint32, more, moreInAll int) error {
 	if n := int(has) + more; n > MaxListed {
 		return refuse(CodeLimit, "address list %s would have %d addresses; the limit is %d", name, n, MaxListed)
@@ -130,10 +136,11 @@ func (c StageAddresses) apply(x *execution) error {
 	return nil
 }
 
-// outdateRequests closes the requests for the staged change that was discarded, because their approvers could no longer review it.
+// outdateRequests is called when a list's staged addresses are discarded. It closes the open approval requests that refer to those
+// addresses, because the approvers can no longer review them.
 func (c StageAddresses) outdateRequests(x *execution) {
 	for _, r := range x.state.Approvals().Requests() {
-		asked, _ := DecodeCommand(r.Command) // the state machine has encoded it
+		asked, _ := DecodeCommand(r.Command) // cannot fail, because the state machine itself encoded the command
 		if change, is := asked.(ChangeAddressList); is && change.Name == c.Name && change.Count > 0 && r.Open(x.state.now) {
 			r.end(x, RequestOutdated, "another change of the list was staged")
 		}
@@ -148,7 +155,9 @@ func (c ChangeAddressList) apply(x *execution) error {
 	if err = cmp.Or(err, ValidReason(c.Reason)); err != nil {
 		return err
 	}
-	x.asked = true // a tightening needs no approval
+	// Mark the approval check as done. A change that restricts payments needs no approval, and demandApprovals covers a change that permits
+	// more.
+	x.asked = true
 	users := s.AddressLists().Users(c.Name)
 	if c.Delete {
 		return c.delete(x, users)
@@ -181,8 +190,8 @@ func (c ChangeAddressList) apply(x *execution) error {
 	return nil
 }
 
-// changedAddresses returns the addresses that the command really adds or removes. It refuses a staged change that does not match, and a
-// list that would grow too large.
+// changedAddresses returns the addresses that the command would really add or remove, leaving out those for which the list would not
+// change. It returns an error if the staged addresses do not match the command's hash and count, or if the list would grow too large.
 func (c ChangeAddressList) changedAddresses(s *State, l *AddressList) ([]string, error) {
 	ls, all := s.AddressLists(), slices.Compact(slices.Sorted(slices.Values(c.Addresses)))
 	if c.Count > 0 {
@@ -201,7 +210,8 @@ func (c ChangeAddressList) changedAddresses(s *State, l *AddressList) ([]string,
 	return all, s.checkListRoom(c.Name, l.Count, len(all), len(all)-int(c.Count))
 }
 
-// demandApprovals asks for the approvals that loosening the rules of each wallet would need.
+// demandApprovals requires approval from every wallet that uses the list. For each wallet, it requires the same approvals as a command that
+// loosens that wallet's rules.
 func (c ChangeAddressList) demandApprovals(x *execution, users []*Wallet) (err error) {
 	const shown = 8
 	var names []KeyName
@@ -223,8 +233,9 @@ func (c ChangeAddressList) demandApprovals(x *execution, users []*Wallet) (err e
 	return err
 }
 
-// storeChange adds or removes the addresses, stores the list, and returns the detail of the event. Only the event of a tightening carries
-// its command, so the detail of a loosening names the addresses, or their hash.
+// storeChange adds or removes the addresses, stores the list, and returns the text for the event's Detail field. If the change permits more
+// payments, that text names the addresses or their hash. A change that restricts payments does not need them there, because its event
+// stores the whole command.
 func (c ChangeAddressList) storeChange(x *execution, l *AddressList, addresses []string) (detail string) {
 	s := x.state
 	for _, address := range addresses {
@@ -271,7 +282,8 @@ func (c ChangeAddressList) delete(x *execution, users []*Wallet) error {
 	return nil
 }
 
-// replay repeats a tightening after a restore. It puts no key on hold if that fails, because a new epoch holds every wallet anyway.
+// replay applies the change again after a restore from backup, but only if the change restricts payments. If that fails, replay does not
+// put any key on hold, because the restore starts a new epoch, which already puts every wallet on hold.
 func (c ChangeAddressList) replay(r *restore) Taken {
 	if c.Loosens() || c.Delete {
 		return Taken{}

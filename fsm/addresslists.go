@@ -7,22 +7,25 @@ import (
 	"strings"
 )
 
-// Limits of address lists. An address takes about 200 bytes on each node.
+// These constants limit the size of address lists. Each address takes about 200 bytes on every node.
 const (
-	// MaxListed bounds the addresses of one list. MaxAllListed bounds the addresses of all lists and staged changes together.
+	// MaxListed is the most addresses in one list. MaxAllListed is the most addresses in all lists and staged changes together.
 	MaxListed    = 100_000
 	MaxAllListed = 1_000_000
-	// MaxAddressLists bounds the lists of a cluster.
+	// MaxAddressLists is the most address lists that a cluster may have.
 	MaxAddressLists = 1000
 
-	maxListsInRule = 16 // every payment is looked up in each of a rule's lists
+	// maxListsInRule is the most address lists that one wallet rule may name. It is small because every payment is looked up in each of
+	// those lists.
+	maxListsInRule = 16
 )
 
-// ListKind says what a list is for. It never changes.
+// ListKind says whether an address list allows or denies payments, and on which blockchain. A list's kind never changes.
 type ListKind struct {
-	Deny    bool   `cbor:"1,keyasint,omitempty"`
-	Chain   Family `cbor:"2,keyasint,omitempty"`
-	Network string `cbor:"3,keyasint,omitempty"` // as in Account
+	Deny  bool   `cbor:"1,keyasint,omitempty"`
+	Chain Family `cbor:"2,keyasint,omitempty"`
+	// Network names the network if the chain family has several networks and no chain ids. It matches Account.Network.
+	Network string `cbor:"3,keyasint,omitempty"`
 }
 
 // String names the kind in a sentence.
@@ -34,26 +37,27 @@ func (k ListKind) String() string {
 	return strings.TrimSpace(text + string(k.Chain) + " " + k.Network)
 }
 
-// AddressList is a set of addresses that the rules of any number of wallets can name. Its name has the form of a key's, so that grants
-// can reach it by its path.
+// AddressList is a named set of addresses. The rules of any number of wallets can refer to it. A list's name has the same form as a key's
+// name, so that a grant can cover the list by path.
 type AddressList struct {
 	Name    string   `cbor:"1,keyasint,omitempty" level:"3"`
 	Kind    ListKind `cbor:"2,keyasint,omitzero" level:"3"`
 	Count   uint32   `cbor:"3,keyasint,omitempty" level:"3"`
-	Created uint64   `cbor:"4,keyasint,omitempty" level:"3"` // index
-	Changed uint64   `cbor:"5,keyasint,omitempty" level:"3"` // index
-	// Stage is the label of the staged change, and Staged is the number of its addresses. A list has at most one staged change.
+	Created uint64   `cbor:"4,keyasint,omitempty" level:"3"` // the log index at which the list was created
+	Changed uint64   `cbor:"5,keyasint,omitempty" level:"3"` // the log index at which its addresses last changed
+	// Stage and Staged describe the addresses that StageAddresses has uploaded for a future change: Stage is their label, and Staged is
+	// their number. A list has at most one staged change at a time.
 	Stage  string `cbor:"6,keyasint,omitempty" level:"3"`
 	Staged uint32 `cbor:"7,keyasint,omitempty" level:"3"`
 }
 
-// listed is an address in a list, or in its staged change.
+// listed is the stored record of one address. The address either is in a list or has been staged for a change of that list.
 type listed struct {
-	ID string `cbor:"1,keyasint,omitempty" level:"3"` // see listPrefix
+	ID string `cbor:"1,keyasint,omitempty" level:"3"` // the result of listPrefix, followed by the address
 }
 
-// listPrefix returns the prefix of the ids of a list's addresses, or of its staged addresses. Prefixes cannot collide, because no
-// list's name contains either separator.
+// listPrefix returns the prefix of the ids under which a list's addresses are stored. The prefix is the list's name followed by a space, or
+// by "+" for staged addresses. Prefixes cannot collide, because a list's name cannot contain either character.
 func listPrefix(list string, staged bool) string {
 	if staged {
 		return list + "+"
@@ -73,11 +77,11 @@ func (ls AddressLists) Get(name string) *AddressList {
 	return l
 }
 
-// All returns the lists by name.
+// All returns all address lists, sorted by name.
 func (ls AddressLists) All() []*AddressList { return ls.state.addressLists.Values() }
 
-// Addresses yields a list's addresses, or its staged addresses, in byte order. It starts behind the address after, or at the
-// beginning if after is empty.
+// Addresses yields a list's addresses, or its staged addresses, in byte order. If after is not empty, it yields only the addresses that
+// sort after that value.
 func (ls AddressLists) Addresses(name string, staged bool, after string) iter.Seq[string] {
 	prefix := listPrefix(name, staged)
 	return func(yield func(string) bool) {
@@ -104,7 +108,8 @@ func (ls AddressLists) has(name, address string) bool {
 	return has
 }
 
-// firstContaining returns the name of the first of the lists that contains the address, or "".
+// firstContaining looks for the address in each of the named lists. It returns the name of the first list that contains the address, or ""
+// if none does.
 func (ls AddressLists) firstContaining(names []string, address string) string {
 	if i := slices.IndexFunc(names, func(name string) bool { return ls.has(name, address) }); i >= 0 {
 		return names[i]
@@ -143,7 +148,8 @@ func checkListNames(field string, names []string) error {
 	return nil
 }
 
-// checkNamedLists refuses rules that name a list which does not exist, or which is of another kind, chain or network.
+// checkNamedLists checks the address lists that a wallet's rules refer to. Each list must exist, must be an allow list or a deny list as
+// the rules expect, and must be for the account's chain and network.
 func (ls AddressLists) checkNamedLists(r *WalletRules, a Account) error {
 	for i, name := range slices.Concat(r.DenyLists, r.allowLists()) {
 		switch l, want := ls.Get(name), (ListKind{Deny: i < len(r.DenyLists), Chain: a.Chain, Network: a.Network}); {
@@ -156,8 +162,8 @@ func (ls AddressLists) checkNamedLists(r *WalletRules, a Account) error {
 	return nil
 }
 
-// newlyNamedLists returns the lists that the new rules name and the old rules do not. The wallet's approvers have had no say in the
-// contents of these lists so far.
+// newlyNamedLists returns the address lists that appear in a wallet's new rules (r) but not in its old rules (was). These lists matter
+// because the wallet's approvers have not yet had a say in their contents.
 func (ls AddressLists) newlyNamedLists(r, was *WalletRules) (all []*AddressList) {
 	before := slices.Concat(was.DenyLists, was.allowLists())
 	for _, name := range slices.Concat(r.DenyLists, r.allowLists()) {
@@ -168,8 +174,8 @@ func (ls AddressLists) newlyNamedLists(r, was *WalletRules) (all []*AddressList)
 	return all
 }
 
-// checkDenyLists refuses a transfer that pays a denied address, gives it an allowance or calls it. An allowance for a denied address can
-// still be revoked.
+// checkDenyLists refuses a transfer that involves an address on one of the wallet's deny lists. The transfer may not pay such an address,
+// give it an allowance, or call it as a contract. Revoking its allowance is still permitted.
 func (d *decision) checkDenyLists() error {
 	if len(d.wallet.Rules.DenyLists) == 0 {
 		return nil

@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// admitImported asks for a threshold of custodians before imported material enters a hardware-only class. Users of such a class rely
-// on there being no copy of a key. No device can attest that, so the custodians vouch for it. No approval rule of the class or the
-// cluster replaces their approval.
+// admitImported requires approval from a threshold of custodians before an imported key enters a hardware-only class. Users of such a class
+// trust that no copies of its keys exist. No device can attest that for an imported key, so the custodians vouch for it. No approval rule
+// of the class or the cluster can replace their approval.
 func (c Class) admitImported(x *execution) error {
 	if x.state.cluster.Dev {
 		return nil
@@ -22,9 +22,10 @@ func (k *Key) hasImportedSecret() bool {
 	return !k.PublicOnly && slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.Imported && v.State < StateDestroying })
 }
 
-// whyOriginRefused returns why a hardware-only class cannot have a version that the cluster's hardware did not generate, or "" if it
-// can. No field records that the custodians admitted a key. Every way into such a class passes admitImported, except making the key's
-// own class hardware-only, and this function refuses that.
+// whyOriginRefused decides whether the hardware-only class c may hold a key version that was not generated in the cluster's hardware. It
+// returns the reason for a refusal, or "" if the version is allowed. An imported version needs the custodians' approval, but no field
+// records that approval. None is needed, because a key that enters the class always passes admitImported. The only way around that would be
+// to make the key's current class hardware-only, and this function refuses such a change.
 func (c Class) whyOriginRefused(s *State, k *Key, v *KeyVersion) string {
 	switch {
 	case !v.Imported || s.FeatureLevel() < admissionLevel:

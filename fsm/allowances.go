@@ -5,22 +5,23 @@ import (
 	"slices"
 )
 
-// AllowanceChange says what a payment does to what a spender may take. The numbers are stored: append only.
+// AllowanceChange says how a payment changes a token allowance, which is the amount that a spender may withdraw from the wallet. The
+// numeric values are stored, so add new values only at the end.
 type AllowanceChange uint8
 
-// The changes of an allowance.
+// These are the ways in which a payment can change an allowance.
 const (
 	NoAllowance   AllowanceChange = 0 // an ordinary payment
 	SetsAllowance AllowanceChange = 1 // ERC-20 approve
-	AddsAllowance AllowanceChange = 2 // increaseAllowance, and permits, which add up because each can be used
+	AddsAllowance AllowanceChange = 2 // increaseAllowance or a permit; permits add up, because the spender can use each of them
 )
 
-// MaxAllowances bounds the allowances that are stored for one wallet, and listed in one reply. Lapsed allowances are dropped to make
-// room for new ones.
+// MaxAllowances is the most allowances that are stored for one wallet, and the most that one reply lists. At the limit, allowances that
+// have expired or were swept (see Allowance.Swept) are dropped to make room for new ones.
 const MaxAllowances = 5000
 
-// Allowance is the amount of a token that a spender was last allowed to take. The cluster sees only what the wallet's own addresses
-// take from it, and not what other spenders take.
+// Allowance records how much of a token a spender was last allowed to withdraw from one of a wallet's addresses. The cluster sees
+// withdrawals only if the spender is another address of the same wallet. Withdrawals by other spenders do not reduce the recorded amount.
 type Allowance struct {
 	Wallet  KeyName `cbor:"1,keyasint,omitempty" level:"2"`
 	ChainID uint64  `cbor:"2,keyasint,omitempty" level:"2"`
@@ -28,16 +29,19 @@ type Allowance struct {
 	Token   string  `cbor:"4,keyasint,omitempty" level:"2"`
 	Spender string  `cbor:"5,keyasint,omitempty" level:"2"`
 	Amount  Units   `cbor:"6,keyasint,omitempty" level:"2"`
-	ID      string  `cbor:"7,keyasint,omitempty" level:"2"` // of the latest transaction or message that changed it
-	At      Time    `cbor:"8,keyasint,omitempty" level:"2"`
-	// NextNonce is the lowest nonce with which a transaction is mined after every transaction that gave the allowance.
+	// ID identifies the latest transaction or signed message that changed the allowance.
+	ID string `cbor:"7,keyasint,omitempty" level:"2"`
+	At Time   `cbor:"8,keyasint,omitempty" level:"2"`
+	// NextNonce is one more than the highest nonce of the transactions that gave this allowance. A transaction with at least this nonce is
+	// mined after all of them, so only such a transaction can lower the recorded amount.
 	NextNonce uint64 `cbor:"9,keyasint,omitempty" level:"2"`
 
-	// Expires is the latest deadline of the permits that gave the allowance. It is zero if any transaction or permit that gave the
-	// allowance has no deadline. An ERC-2612 permit that was submitted in time outlasts its deadline, so the record stays until its
-	// room is needed.
+	// Expires is the latest deadline among the permits that gave this allowance. It is zero if any part of the allowance was given without
+	// a deadline. The record is not deleted at that time, because the allowance from an ERC-2612 permit stays valid if the permit was
+	// submitted before its deadline. An expired record is deleted only to make room for a new one.
 	Expires Time `cbor:"10,keyasint,omitempty" level:"3"`
-	Swept   bool `cbor:"11,keyasint,omitempty" level:"3"` // the spender is an address of the wallet, and has drawn on it
+	// Swept is true if the spender is one of the wallet's own addresses, and has already withdrawn tokens under this allowance.
+	Swept bool `cbor:"11,keyasint,omitempty" level:"3"`
 }
 
 // Expired reports whether the allowance's last deadline has passed.
@@ -52,14 +56,15 @@ func (ws Wallets) Allowances(name KeyName) []*Allowance {
 	return recordsOfWallet(ws.state.allowances, name)
 }
 
-// InUnits returns the allowance's amount in the unit that the wallet's rules give its token.
+// InUnits returns the allowance's amount for display, with the token's symbol. The symbol and the number of decimals come from the wallet's
+// rules.
 func (a *Allowance) InUnits(w *Wallet) (amount Decimal, symbol string) {
 	asset, _ := w.chain(a.ChainID).asset(a.Token)
 	return decimalOf(a.Amount.Int(), asset.Decimals), asset.Symbol
 }
 
-// findAllowance returns the stored allowance that a payment of the transfer changes. If none is stored, it returns an empty allowance and
-// false.
+// findAllowance looks up the allowance that the payment p would change. If no such allowance is stored, it returns a new allowance with a
+// zero amount, and false.
 func (c *SignTransfer) findAllowance(s *State, p Payment) (_ *Allowance, open bool) {
 	a := &Allowance{Wallet: c.Name, ChainID: c.Transfer.ChainID, Owner: c.Transfer.From, Token: p.Token, Spender: p.To}
 	if stored, has := s.allowances.Get(a.id()); has {
@@ -68,7 +73,8 @@ func (c *SignTransfer) findAllowance(s *State, p Payment) (_ *Allowance, open bo
 	return a, false
 }
 
-// allowancesOverLimit returns by how many allowances the transfer would take the wallet above MaxAllowances.
+// allowancesOverLimit returns how many stored allowances must be dropped to make room for the transfer's new allowances within
+// MaxAllowances. The result is zero or negative if there is enough room.
 func (d *decision) allowancesOverLimit() int {
 	opened := 0
 	for _, p := range d.Transfer.Payments {
@@ -82,7 +88,8 @@ func (d *decision) allowancesOverLimit() int {
 	return min(opened, int(d.state.windows.count(d.Name, allowanceCount))+opened-MaxAllowances)
 }
 
-// lapsedAllowances returns at most n allowances that have expired or were swept, and that the transfer does not change.
+// lapsedAllowances returns up to n of the wallet's allowances that may be dropped to make room for new ones. These are allowances that have
+// expired or are marked Swept. It skips any allowance that the transfer c changes.
 func (s *State) lapsedAllowances(c *SignTransfer, n int) (all []*Allowance) {
 	if n <= 0 {
 		return nil
@@ -107,7 +114,8 @@ func (c *SignTransfer) changeAllowances(s *State) {
 	}
 }
 
-// sweepAllowance subtracts a payment from the allowance that one of the wallet's addresses has given to the sender.
+// sweepAllowance handles a payment in which the sender withdraws tokens from owner, another address of the same wallet. It subtracts the
+// payment from the allowance that owner gave to the sender.
 func (c *SignTransfer) sweepAllowance(s *State, owner string, p Payment) {
 	a := Allowance{Wallet: c.Name, ChainID: c.Transfer.ChainID, Owner: owner, Token: p.Token, Spender: c.Transfer.From}
 	was, open := s.allowances.Get(a.id())
@@ -124,8 +132,9 @@ func (c *SignTransfer) sweepAllowance(s *State, owner string, p Payment) {
 	s.allowances.Set(a.id(), &a)
 }
 
-// recordAllowance records a payment's allowance. The chain orders transactions by their nonces, and not by when they were signed, so only a
-// later nonce lowers an allowance.
+// recordAllowance updates the stored allowance for a payment that sets or increases an allowance. The blockchain executes transactions in
+// the order of their nonces, which may differ from the order of signing. A transaction therefore lowers the stored amount only if its nonce
+// is higher than the nonces of the transactions that gave the allowance.
 func (c *SignTransfer) recordAllowance(s *State, p Payment) {
 	was, open := c.findAllowance(s, p)
 	next := *was
@@ -138,7 +147,7 @@ func (c *SignTransfer) recordAllowance(s *State, p Payment) {
 		return
 	}
 	if next.ID, next.At = c.ID, s.now; c.Nonce != nil {
-		next.NextNonce = max(was.NextNonce, *c.Nonce, *c.Nonce+1) // the last nonce has no successor
+		next.NextNonce = max(was.NextNonce, *c.Nonce, *c.Nonce+1) // *c.Nonce is included because *c.Nonce+1 may overflow to 0
 	}
 	if next.Swept, next.Expires = false, max(was.Expires, c.Expires); c.Expires.IsZero() || open && was.Expires.IsZero() {
 		next.Expires = 0

@@ -8,11 +8,13 @@ import (
 // Units is a whole number of an asset's smallest unit, such as wei or satoshi, in decimal digits. The empty Units is zero.
 type Units string
 
-// Decimal is an amount as people write it, in the asset's own unit: "0.02". Where it is a limit, the empty Decimal sets none.
+// Decimal is an amount as people write it, in the asset's main unit, such as "0.02". When a Decimal is used as a limit, the empty string
+// means no limit.
 type Decimal string
 
 const (
-	// maxDigits bounds the digits of Units. A value has 256 bits, and a fee is the product of such a value and 64 bits of gas.
+	// maxDigits is the most digits that Units may have. It leaves room for the largest fee, which is a 256-bit price multiplied by a 64-bit
+	// amount of gas.
 	maxDigits = 100
 	// maxDecimals bounds the decimals of a token, because 10^77 is the largest power of ten that fits in 256 bits.
 	maxDecimals = 77
@@ -35,7 +37,8 @@ func (a Units) Int() *big.Int {
 	return n
 }
 
-// valid accepts one spelling of each number, so that equal transfers have equal hashes.
+// valid reports whether a is in canonical form: only digits, without leading zeros. Each number has only one valid spelling, so that equal
+// transfers have equal hashes.
 func (a Units) valid() bool {
 	return a == "" || len(a) <= maxDigits && a[0] != '0' && isDigits(string(a))
 }
@@ -63,7 +66,7 @@ func (d Decimal) units(decimals uint32) *big.Int {
 	return Units(whole + (fraction + strings.Repeat("0", int(decimals)))[:decimals]).Int()
 }
 
-// exceededBy reports whether d is a limit, and n is above it.
+// exceededBy reports whether the amount n, in the asset's smallest unit, is above the limit d. An empty d is never exceeded.
 func (d Decimal) exceededBy(n *big.Int, decimals uint32) bool {
 	return d != "" && n.Cmp(d.units(decimals)) > 0
 }

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// isRetiredByClass reports whether the class destroys a version once it has been finished for long enough.
+// isRetiredByClass reports whether the auto_destroy setting of class c applies to version v. If it does, the version is destroyed
+// automatically some time after it is finished, which means that no data needs it any more.
 func (k *Key) isRetiredByClass(c *Class, v *KeyVersion) bool {
 	inService := v.State > StatePreActive && v.State < StateDestroyScheduled
 	if !inService && (!v.DestructionInterrupted() || v.keptIn(c) != nil) {
@@ -15,21 +16,24 @@ func (k *Key) isRetiredByClass(c *Class, v *KeyVersion) bool {
 	return c.AutoDestroy != 0 && !mayHaveCertificates && k.Kind().AutoDestroy && !k.Name.Own() && !k.mayBeInCloud(v)
 }
 
-// DestructionInterrupted reports whether the destruction of a finished version has lost its date, although no objection to it is
-// known. The date was lost either to a new epoch, or to a hold that a later sign-off has ended. A class with auto_destroy treats such
-// a version as if its destruction had not been scheduled yet.
+// DestructionInterrupted reports whether the version was scheduled for destruction because no data needed it, but the destruction date has
+// since been cleared without any known objection. That happens in two ways. A new epoch may have cleared the date. Or the destruction was
+// put on hold, and a later sign-off ended the hold. A class with auto_destroy treats such a version as if its destruction had not been
+// scheduled yet.
 func (v *KeyVersion) DestructionInterrupted() bool {
 	undated := v.State == StateDestroyScheduled && v.DestroyIfFinished && v.DestroyAt.IsZero()
 	withdrawn := v.SignOff != nil && !v.SignedOff() && v.SignOff.WithdrawnFor != BecauseRestored
 	return undated && v.Held == nil && !withdrawn
 }
 
-// AwaitsOfficer reports whether a version's destruction has no date, and only a person can set a date.
+// AwaitsOfficer reports whether a version's destruction is waiting for a person to act. That is the case if the destruction is scheduled
+// but has no date, and the class's auto_destroy setting will not set one.
 func (s Schedule) AwaitsOfficer(k *Key, v *KeyVersion) bool {
 	return v.State == StateDestroyScheduled && v.DestroyAt.IsZero() && !k.isRetiredByClass(s.state.Classes().Record(k.Class), v)
 }
 
-// AutoDestructions returns when each finished version will be destroyed if nobody intervenes, as far as that is planned.
+// AutoDestructions returns the expected destruction dates of the key's finished versions, which are those that no data needs any more. The
+// dates assume that nobody intervenes. A version whose destruction is not planned yet is left out.
 func (s Schedule) AutoDestructions(k *Key, now Time) map[Version]Time {
 	class := cmp.Or(s.state.Classes().Record(k.Class), new(Class))
 	dates := map[Version]Time{}
@@ -37,7 +41,9 @@ func (s Schedule) AutoDestructions(k *Key, now Time) map[Version]Time {
 		if e.kind == DueDestroy && k.VersionRecord(e.version).DestroyIfFinished {
 			dates[e.version] = e.at
 		}
-		if e.kind == DueRetire { // a step that waits for a suspension to end has no date of its own
+		// A step that is waiting for a suspension to end has no date in Until, so the estimate falls back on the due date or the present
+		// time.
+		if e.kind == DueRetire {
 			scheduled := max(s.step(k, class, e.kind, e.version, e.at).Until, e.at, now)
 			dates[e.version] = scheduled.Add(class.MinDestroyWait)
 		}
@@ -45,8 +51,8 @@ func (s Schedule) AutoDestructions(k *Key, now Time) map[Version]Time {
 	return dates
 }
 
-// mayBeInCloud reports whether a version may have been exported to a cloud. That includes an export whose destination is not
-// recorded, or whose record may have dropped out of Key.Copies.
+// mayBeInCloud reports whether a version may have been exported to a cloud key manager. In case of doubt it returns true: when the
+// destination of an export was not recorded, or when Key.Copies is full and may have dropped the record.
 func (k *Key) mayBeInCloud(v *KeyVersion) bool {
 	if v.Dates == nil || v.Dates.ExportedAt.IsZero() {
 		return false
@@ -56,8 +62,9 @@ func (k *Key) mayBeInCloud(v *KeyVersion) bool {
 	return inCloud || !recorded || len(k.Copies) == MaxCopies
 }
 
-// demandForAutoDestroy asks for the approvals to destroy if a new class has auto_destroy. They are needed now because the class's
-// keys never ask for them again, and because applications may create keys in the class if it takes the name of a deleted class.
+// demandForAutoDestroy requires the approvals for destroying keys when a class with auto_destroy is created. They must be given now,
+// because the class later destroys versions without asking. Even a new class can affect applications: if it reuses the name of a deleted
+// class, they may already be allowed to create keys in it.
 func (c Class) demandForAutoDestroy(x *execution) error {
 	if c.AutoDestroy == 0 || !x.state.keepsVersions() {
 		return nil
@@ -65,7 +72,8 @@ func (c Class) demandForAutoDestroy(x *execution) error {
 	return x.need("class "+c.Name+" destroys versions without asking again", x.state.Approvals().For(ActionDestroy.Deed(), &c)...)
 }
 
-// retire deactivates a finished version and schedules its destruction. The approvals for that were given for the class.
+// retire carries out auto_destroy for a version that no data needs any more. It deactivates the version and schedules its destruction. It
+// asks for no approvals, because they were given when auto_destroy was set on the class.
 func (k Key) retire(x *execution, n Version) error {
 	if err := k.openBarrier(x); err != nil {
 		return err
@@ -82,8 +90,9 @@ func (k Key) retire(x *execution, n Version) error {
 	return nil
 }
 
-// restartPeriods restarts every wait that ends in an automatic switch or destruction. It is called when the cluster cannot tell for
-// how much of those waits it was available to its users.
+// restartPeriods restarts all waiting periods that end in an automatic switch to a new key version, or in an automatic destruction. These
+// periods are meant to give users time to react. It is called when the cluster cannot tell for how much of that time it was available to
+// them.
 func (x *execution) restartPeriods() {
 	if x.state.FeatureLevel() < FinishedLevel {
 		return

@@ -2,13 +2,15 @@ package fsm
 
 import "time"
 
-// An AWS credential is an API token with Terms.AWS, so it is listed, renewed and revoked like any token. SigV4 is a MAC, which a node
-// can check only with the secret itself. The record therefore stores the encrypted secret beside the secret's hash.
+// An AWS credential is an API token that has Terms.AWS set, so it is listed, renewed and revoked like any other token. Clients use it to
+// sign requests with AWS Signature Version 4. That signature is a MAC, so a node needs the secret itself to verify it. The token's record
+// therefore stores the secret in encrypted form, in addition to the secret's hash.
 
 // CredentialKey encrypts the secrets of AWS credentials, so that no disk or backup holds such a secret in the clear.
 const CredentialKey KeyName = OwnKeys + "aws-credentials"
 
-// maxSealedCredential is ample for a secret of 64 characters with a ciphertext's header, nonce and tag.
+// maxSealedCredential is the largest size of an encrypted secret, in bytes. It leaves ample room for a secret of 64 characters plus the
+// ciphertext's header, nonce and tag.
 const maxSealedCredential = 256
 
 func (c CreateToken) checkAWS() error {
@@ -25,8 +27,9 @@ func (c CreateToken) checkAWS() error {
 	return validSize("the encrypted secret", c.Sealed, 1, maxSealedCredential)
 }
 
-// IsExpiringAWSCredential reports whether c is an unrevoked AWS credential that expires within the given period before or after now. A
-// successor does not change the answer, because the cluster cannot know whether Amazon has been given the successor.
+// IsExpiringAWSCredential reports whether c is an unrevoked AWS credential that is about to expire or has recently expired: its expiry is
+// less than the duration within away from now. The result is true even if a replacement has been issued, because the cluster cannot know
+// whether Amazon has been given the replacement.
 func (c Certificate) IsExpiringAWSCredential(now Time, within time.Duration) bool {
 	return c.Token != nil && c.Token.Terms.AWS && c.RevokedAt == 0 && c.End().Sub(now).Abs() < within
 }

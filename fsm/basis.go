@@ -6,11 +6,13 @@ import (
 	"slices"
 )
 
-// premises are the facts that approvers rely on: the approval rules, the key with its class and its lockdowns, and whatever the
-// command adds. An element is a value of any type, or a nested list of premises. Only the hash of the premises is stored.
+// premises are the facts that approvers rely on when they approve a request. They consist of the approval rules, the affected key with its
+// class and lockdowns, and any facts that the particular command adds. Each element is a value of any type, or a nested list of premises. A
+// request stores only the hash of its premises.
 type premises = []any
 
-// basis returns the hash of a new request's premises.
+// basis returns the hash of the facts that the approvers of a new request rely on; see premises. The hash is stored with the request, so
+// that a later change of those facts can be detected.
 func (x *execution) basis(needs []Approval) [32]byte {
 	if x.state.FeatureLevel() < steadyBasisLevel {
 		return hashOf(x.premises(needs, false))
@@ -18,12 +20,14 @@ func (x *execution) basis(needs []Approval) [32]byte {
 	return hashOf(emptyListVariants(x.premises(needs, true))[0])
 }
 
-// hasSamePremises reports whether an open request still has the premises of next, which is the request that the entry would open.
+// hasSamePremises reports whether the facts that the approvers of an open request relied on are unchanged. It compares that request with
+// next, the request that the same command would create now.
 func (x *execution) hasSamePremises(open, next *ChangeRequest) bool {
 	if open.Basis == next.Basis || x.state.FeatureLevel() < steadyBasisLevel {
 		return open.Basis == next.Basis
 	}
-	// The request may have been opened before the level was raised, so the older forms of its premises count too.
+	// The open request may date from before the feature level reached steadyBasisLevel, when premises were encoded differently. Accept a
+	// hash of any of those older encodings too.
 	earlier := slices.Concat(emptyListVariants(x.premises(next.Needs, false)), emptyListVariants(x.premises(next.Needs, true)))
 	return slices.ContainsFunc(earlier, func(p premises) bool { return hashOf(p) == open.Basis })
 }
@@ -33,17 +37,19 @@ func hashOf(p premises) [32]byte { return sha256.Sum256(must(encoding.Marshal(p)
 func (x *execution) premises(needs []Approval, steady bool) premises {
 	all := premises{needs}
 	if on := x.state.Concerned(x.entry.Command); on.Class != "" {
-		// The command creates a key. Its class is a premise, because a class without keys can be deleted and its name reused.
+		// The command creates a key. Approvers rely on the definition of the key's class, because a class without keys could be deleted and
+		// replaced by a different class with the same name.
 		all = append(all, x.state.Classes().Record(on.Class))
 	} else if on.Key != nil {
 		k := *on.Key
-		k.Revision, k.Barrier = 0, Barrier{} // these fields change when an earlier change comes into force
+		// Leave out the fields that change merely because an earlier command comes into force.
+		k.Revision, k.Barrier = 0, Barrier{}
 		k.Versions = slices.Clone(k.Versions)
 		for i := range k.Versions { // the fields below change when the master key is rotated
 			v := &k.Versions[i]
 			v.Generation, v.Blob, v.MAC, v.Tainted, v.Aliases = 0, nil, nil, nil, nil
 			v.NotBefore = 0
-			v.WrittenAt = 0 // a caller must not be able to outdate a request
+			v.WrittenAt = 0 // otherwise a caller could invalidate a request just by using the key
 			if v.Kept != nil {
 				v.Kept = &Keep{Cause: v.Kept.Cause, At: v.Kept.At}
 			}
@@ -59,9 +65,9 @@ func (x *execution) premises(needs []Approval, steady bool) premises {
 	return append(all, x.named())
 }
 
-// emptyListVariants returns every variant of the premises in which each empty list is either nil or empty, because CBOR encodes the two
-// differently. In the first variant, all empty lists are nil. The variants are few: premises have at most five lists outside structs,
-// and a struct omits an empty list.
+// emptyListVariants returns all the ways to represent p that differ only in whether an empty list is nil or has length zero. CBOR encodes
+// the two differently, so they produce different hashes. In the first variant returned, all empty lists are nil. The number of variants
+// stays small: an empty list inside a struct is not encoded at all, and premises contain at most five other lists.
 func emptyListVariants(p premises) []premises {
 	all := []premises{nil}
 	for _, premise := range p {
@@ -85,8 +91,8 @@ func emptyListVariants(p premises) []premises {
 	return all
 }
 
-// lockdownsOver returns the lockdowns that select a key of the class. For a lockdown that selects by label or owner, it scans every
-// key.
+// lockdownsOver returns the lockdowns that apply to the class, or to at least one key in it. It must scan all keys for each lockdown that
+// selects keys by label or owner.
 func (s *State) lockdownsOver(class string) []Lockdown {
 	return slices.DeleteFunc(slices.Clone(s.cluster.Lockdowns), func(l Lockdown) bool {
 		chooses := l.Class == class

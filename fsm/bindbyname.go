@@ -5,12 +5,14 @@ import (
 	"strings"
 )
 
-// A provider binds by name if its subject claim is its identity claim. An account that is recreated under a name then gets that
-// name's rights. A change to binding by name is the only allowed change of the subject claim, because after any other change the
-// cluster could not tell which identity a new subject belongs to.
+// An identity provider's tokens carry a subject claim, which identifies the account, and an identity claim, which gives the name used in
+// grants. The provider "binds by name" if the same claim is configured for both. An account that is deleted and recreated under the same
+// name then gets that name's rights. A provider's subject claim may be changed only to bind by name. After any other change, the cluster
+// could not tell which identity a new subject belongs to.
 
-// CanBindByName reports whether next changes this provider to binding by name. The provider's users must keep their names. The names
-// must not be email addresses, because addresses get reassigned to other people. The receiver may be nil.
+// CanBindByName reports whether replacing this provider's settings with next is a valid switch to identifying accounts by name. The issuer
+// and the identity claim must stay the same, so that users keep their names. The names must not be email addresses, because addresses get
+// reassigned to other people. The receiver may be nil.
 func (a *ForeignAuthority) CanBindByName(next ForeignAuthority) bool {
 	if a == nil || a.Provider == nil || next.Provider == nil {
 		return false
@@ -20,12 +22,14 @@ func (a *ForeignAuthority) CanBindByName(next ForeignAuthority) bool {
 		p.SubjectClaim == p.IdentityClaim && p.SubjectClaim != was.SubjectClaim
 }
 
-// AdmitsBindingByName returns a refusal if the feature level does not let a provider change to binding by name. Compare Admits.
+// AdmitsBindingByName returns a refusal if the cluster's feature level is too low to switch an identity provider to identifying accounts by
+// name. Admits makes the same kind of check for a whole command.
 func (s *State) AdmitsBindingByName() Result {
 	return s.Requires(bindByNameLevel, "changing a provider to binding by name")
 }
 
-// FirstHolder returns NAME and true for a provider's identity NAME~N, whose name belonged to another subject first. For any other
+// FirstHolder returns the identity that first had w's name. When a provider's account logs in under a name that already belongs to another
+// account, it gets the identity NAME~N, where N is a number. For such an identity, FirstHolder returns NAME and true. For any other
 // identity it returns w and false.
 func (w Who) FirstHolder() (first Who, later bool) {
 	i := strings.LastIndexByte(string(w), '~')
@@ -45,12 +49,15 @@ func (a *ForeignAuthority) users(s *State) (all []*Identity) {
 	return all
 }
 
-// isSuperseded reports whether the account will log in as another identity once its provider binds by name.
+// isSuperseded reports whether the user's account would get a different identity if the provider identified accounts by name. That is the
+// case if the name at the user's last login differs from the name of their identity.
 func (a *ForeignAuthority) isSuperseded(user *Identity) bool {
 	return user.Called != "" && user.ID.Name() != a.Name+"/"+user.Called
 }
 
-// checkBindByName refuses the change if it would let an account escape the provider's denial of its name, or a deny rule.
+// checkBindByName checks that switching the provider to identifying accounts by name does not lift a denial. The switch gives some accounts
+// a different identity. It is refused if the old identity is denied, by the provider's settings or by a deny rule, and the new identity is
+// not.
 func (a *ForeignAuthority) checkBindByName(s *State) error {
 	for _, user := range a.users(s) {
 		if !a.isSuperseded(user) {
@@ -69,7 +76,8 @@ func (a *ForeignAuthority) checkBindByName(s *State) error {
 	return nil
 }
 
-// denyAppliesTo reports whether a deny rule for w applies to a provider's identity, directly or through a group of the cluster.
+// denyAppliesTo reports whether a deny rule that names w covers the identity who. The rule covers it if w is that identity, or is a group
+// defined in the cluster that contains the identity.
 func (w Who) denyAppliesTo(s *State, who Who) bool {
 	if g := s.Access().Group(strings.TrimPrefix(string(w), "@")); w.IsGroup() && g != nil {
 		return slices.ContainsFunc(g.Members, func(m Member) bool { return m.Who.Alike(who) })
@@ -77,8 +85,9 @@ func (w Who) denyAppliesTo(s *State, who Who) bool {
 	return w.Alike(who)
 }
 
-// bindByName makes each name the subject of its first holder. No login reaches the later holders (NAME~N) afterwards. record is the
-// identity that reserves the provider's own name.
+// bindByName switches a provider to identifying accounts by name. From now on, a login under a name gets the identity that first had that
+// name. Identities of the form NAME~N, which were made for later accounts with the same name, can no longer log in. record is the identity
+// record that reserves the provider's own name.
 func (a *ForeignAuthority) bindByName(x *execution, record Identity) {
 	s := x.state
 	record.Issuer = a.issuer()
@@ -93,7 +102,8 @@ func (a *ForeignAuthority) bindByName(x *execution, record Identity) {
 			key := subjectKey(a.Name, strings.TrimPrefix(user.ID.Name(), a.Name+"/"))
 			s.people.Set(key, &person{key, user.ID})
 		}
-		if a.isSuperseded(user) { // clearing Called makes the name refer to a single identity again
+		// Forget the name that this account last logged in under (Called), so that the name refers to only one identity again.
+		if a.isSuperseded(user) {
 			retired := *user
 			retired.Called = ""
 			s.identities.Set(retired.ID, &retired)

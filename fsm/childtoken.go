@@ -7,16 +7,18 @@ import (
 )
 
 const (
-	// childTTL is short because programs log in again instead of renewing, and leave their earlier tokens behind.
+	// childTTL is the longest time to live of a child token. It is short because programs tend to log in again instead of renewing a token,
+	// so their unused tokens would pile up.
 	childTTL = time.Hour
-	// MaxChildTokens bounds the valid children of one token. maxAllChildren bounds the children of all tokens together, to leave room
-	// for certificates and sessions.
+	// MaxChildTokens is the most valid child tokens that one parent token may have. maxAllChildren is the most child tokens in the whole
+	// cluster. It keeps them from using up the records that certificates and sessions also need.
 	MaxChildTokens = 2000
 	maxAllChildren = 20_000
 )
 
-// ExchangeToken gives the holder of an API token a short-lived child of it, as an AppRole login does. The child has its parent's
-// identity and limits, expires no later than the parent does now, and is revoked with it. Revoking the child leaves the parent valid.
+// ExchangeToken issues a short-lived child token to the holder of an API token, like an AppRole login. The child has the same identity and
+// limits as its parent, and cannot outlive the parent's current expiry. Revoking the parent also revokes the child, but revoking the child
+// leaves the parent valid.
 type ExchangeToken struct {
 	Key Fingerprint `cbor:"1,keyasint,omitzero"` // the hash of the child's secret
 }
@@ -51,7 +53,8 @@ func (c ExchangeToken) apply(x *execution) error {
 	return nil
 }
 
-// makeRoomForChild checks the limits, and then forgets the children that have expired or whose revocation is in force everywhere.
+// makeRoomForChild returns an error if another child token would exceed the limits. Otherwise it deletes the records of child tokens that
+// are no longer needed: those that have expired, and those whose revocation is in force on all nodes.
 func (x *execution) makeRoomForChild(parent string) error {
 	var stale []string
 	own, all := 0, 0

@@ -9,12 +9,15 @@ import (
 	"time"
 )
 
-// Control is a row of the table of a class's controls.
+// Control describes one security setting of a key class, such as its rotation period. The table named controls lists them all.
 type Control struct {
-	Name    string // in events, the API and policy files; it is the name of the field of Class, in snake case
+	// Name identifies the control in events, the API and policy files. It is the name of the corresponding field of Class, in snake case.
+	Name    string
 	effects ControlEffect
 	lowered lowering
-	due     DueKind // the scheduled step that previews attribute to the control; 0: none
+	// due is the kind of scheduled step, such as a rotation, that this control causes, or 0 if it causes none. A preview uses it to name
+	// the control that is responsible for a step.
+	due DueKind
 	scale
 }
 
@@ -28,7 +31,7 @@ const (
 	RotatesKeys
 	// DeactivatesVersions means that versions are deactivated sooner.
 	DeactivatesVersions
-	// EndsDecryption means that versions stop processing their data sooner.
+	// EndsDecryption means that key versions stop decrypting or otherwise processing existing data sooner.
 	EndsDecryption
 	// DestroysVersions means that versions are destroyed sooner, or can be.
 	DestroysVersions
@@ -36,20 +39,25 @@ const (
 	harmless ControlEffect = 0
 )
 
-// lowering says what is needed to lower a control if the cluster has no approval rule for lowering.
+// lowering says what an administrator needs in order to weaken ("lower") a control: an approval, or only a stated reason. It applies only
+// if the cluster has no approval rule of its own for lowering controls.
 type lowering uint8
 
 const (
-	// withApproval is for controls that guard against a single administrator.
+	// withApproval means that weakening the control needs approval. It is for controls that protect against an administrator who acts
+	// alone.
 	withApproval lowering = iota
-	// withReason is for controls in which a mistake stops keys, such as a budget of ten uses a year. They need a quick
-	// way back.
+	// withReason means that a stated reason is enough to weaken the control. It is for controls where a mistake makes keys unusable, such
+	// as a budget of ten uses a year. Such a mistake must be quick to undo.
 	withReason
 )
 
-// controls is the only list of a class's controls. The rows have no field names, so the compiler demands every column. Events name
-// controls in this order, and Apply reads the columns, so a released row must keep its position and its meaning.
-var controls = [...]Control{ // name, effects, what lowering takes, scheduled step, type and order of its values
+// controls lists all controls of a key class, and is the only such list. The rows are written without field names, so that the compiler
+// rejects a row with a missing column. Once a row has been released, its position and meaning must not change: events list controls in this
+// order, and the results of Apply depend on the columns.
+// Each row gives the control's name, the effects of tightening it, what is needed to lower it, the scheduled step that it causes, and how
+// its values are formatted and compared.
+var controls = [...]Control{
 	{"hardware_only", StopsCallers, withApproval, 0,
 		requirementScale(func(c Class) bool { return c.HardwareOnly })},
 	{"algorithms", StopsCallers, withApproval, 0, scale{
@@ -122,10 +130,10 @@ func (c Control) HasAny(effects ControlEffect) bool { return c.effects&effects !
 // IsPeriod reports whether the control's value is a duration.
 func (c Control) IsPeriod() bool { return c.period != nil }
 
-// Level is the feature level that introduced the control, as its field declares it.
+// Level returns the feature level that introduced the control. The level is read from the tag of the control's field in Class.
 func (c Control) Level() uint32 { return max(fieldLevel(c.field()), oldestLevel) }
 
-// AddedLater reports whether the oldest feature level lacks the control, so that some releases do not know it.
+// AddedLater reports whether the control was introduced after the oldest feature level. If so, some releases do not know the control.
 func (c Control) AddedLater() bool { return c.Level() > oldestLevel }
 
 // field returns the field of Class that stores the control, or the zero value for an unknown control.
@@ -135,10 +143,11 @@ func (c Control) field() reflect.StructField {
 	return f
 }
 
-// ReasonSufficesToLower reports whether a reason is enough to lower a control, where the cluster has no rule for lowering.
+// ReasonSufficesToLower reports whether the named control may be weakened with only a stated reason, without approval. The result applies
+// only if the cluster has no approval rule for lowering controls.
 func ReasonSufficesToLower(control string) bool { return ControlNamed(control).lowered == withReason }
 
-// controlName names the control that makes this kind of step due; empty if none does.
+// controlName returns the name of the class control that causes scheduled steps of this kind, or "" if no control does.
 func (k DueKind) controlName() string {
 	for c := range Controls() {
 		if k != 0 && c.due == k {
@@ -148,22 +157,27 @@ func (k DueKind) controlName() string {
 	return ""
 }
 
-// scale describes the type of a control's values, and their order. The order is part of a class's meaning, because a class can be
-// raised freely but not lowered freely. If two values cannot be compared, such as different groups of people, each counts as lower
-// than the other.
+// scale says how to format a control's values, and which of two values is lower, meaning less strict. The order matters because a control
+// may be raised freely, while lowering it needs an approval or a reason. If two values cannot be compared, such as two different groups of
+// people, each counts as lower than the other.
 type scale struct {
 	value func(Class) string // formats the value for events
 	lower func(is, was Class) bool
 
-	period   func(Class) time.Duration // nil for other types
-	noun     string                    // names a period that is outside MinPeriod and MaxPeriod in the refusal
-	lifetime bool                      // see lifetimeScale
+	// period returns the control's value if that value is a duration. It is nil for controls of other types.
+	period func(Class) time.Duration
+	// noun is what the error message calls this period when its value is not between MinPeriod and MaxPeriod.
+	noun string
+	// lifetime is true if a shorter period makes key versions eligible for destruction sooner; see lifetimeScale.
+	lifetime bool
 }
 
-// ownBounds is passed as the noun of a period to which MinPeriod and MaxPeriod do not apply.
+// ownBounds marks a period that has its own limits, and is not checked against MinPeriod and MaxPeriod. It is passed to periodScale in
+// place of the noun.
 const ownBounds = ""
 
-// isTightened reports whether a change of class brings about the control's effects.
+// isTightened reports whether changing a class from was to is tightens this control, and so causes the control's effects. A lifetime is
+// tightened when it is set or shortened.
 func (s scale) isTightened(is, was Class) bool {
 	if s.lifetime {
 		return longer(s.period(was), s.period(is))
@@ -199,14 +213,16 @@ func periodScale(noun string, of func(Class) time.Duration, lower func(is, was t
 	return s
 }
 
-// lifetimeScale returns the scale of a period that keeps keys safer the longer it is. No value counts as lower. Instead, setting or
-// shortening the period needs the rights for its effects: see Class.hastens.
+// lifetimeScale returns the scale for a period after which key versions may be destroyed. A longer period is safer for the keys, so no
+// change of the period counts as lowering the control. Instead, a caller who sets or shortens the period needs the rights for the actions
+// that then happen sooner; see Class.hastens.
 func lifetimeScale(noun string, of func(Class) time.Duration) scale {
 	s := periodScale(noun, of, func(_, _ time.Duration) bool { return false })
 	s.lifetime = true
 	return s
 }
 
-// periodBelow and periodAbove order periods in which zero is the shortest. Where zero means "for ever", use longer.
+// periodBelow and periodAbove compare two periods for a control in which zero means no time at all. If zero means "forever", use the
+// function longer instead.
 func periodBelow(is, was time.Duration) bool { return is < was }
 func periodAbove(is, was time.Duration) bool { return is > was }

@@ -9,24 +9,29 @@ import (
 	"time"
 )
 
-// MaxCredentialCalls bounds one RecordCredentialUse.
+// MaxCredentialCalls is the most calls that one RecordCredentialUse command may report.
 const MaxCredentialCalls = 4096
 
-// authorityPrefix is the prefix of the id under which the calls of all clients of an external CA are recorded.
+// authorityPrefix starts the id of the usage record of an external CA. All clients of one external CA share a single record, whose id is
+// this prefix followed by the CA's name.
 const authorityPrefix = "authority/"
 
-// CredentialUse records where and when a credential was presented, whether or not it had expired. It affects alerts, and never
-// access. It is stored apart from the credential's record, because nodes drop their cached decisions when that record changes.
+// CredentialUse records where and when a credential was presented, even if the credential had expired. It is used for alerts, and never
+// affects access. It is stored separately from the credential's own record, because any change to that record makes nodes drop their cached
+// access decisions.
 type CredentialUse struct {
-	ID       string          `cbor:"1,keyasint,omitempty" level:"5"` // see State.UseID
-	Machines []ClientMachine `cbor:"2,keyasint,omitempty" level:"5"` // the latest MaxClientAddresses, most recent first
-	// Margin is the most time that a token had left when it renewed itself. It is zero if the token has never renewed itself.
+	// ID identifies the certificate, token or external CA whose use is recorded; see State.UseID.
+	ID string `cbor:"1,keyasint,omitempty" level:"5"`
+	// Machines lists the addresses that presented the credential, most recent first. At most MaxClientAddresses are kept.
+	Machines []ClientMachine `cbor:"2,keyasint,omitempty" level:"5"`
+	// Margin shows how early a token's holder renews the token. It is the longest remaining lifetime that the token had at any such
+	// renewal, or zero if the holder has never renewed it.
 	Margin time.Duration `cbor:"3,keyasint,omitempty" level:"5"`
 }
 
 // ClientMachine is an address from which a credential was presented.
 type ClientMachine struct {
-	Address string        `cbor:"1,keyasint,omitempty" level:"5"` // empty: the connection had no IP address
+	Address string        `cbor:"1,keyasint,omitempty" level:"5"` // empty if the connection had no IP address
 	First   Time          `cbor:"2,keyasint,omitempty" level:"5"`
 	Last    Time          `cbor:"3,keyasint,omitempty" level:"5"`
 	Pause   time.Duration `cbor:"4,keyasint,omitempty" level:"5"` // the longest gap between two reported calls
@@ -50,14 +55,14 @@ func (u CredentialUse) Machine(address string) ClientMachine {
 	return ClientMachine{}
 }
 
-// CredentialUse returns what is recorded under an id.
+// CredentialUse returns the usage record with the given id (see UseID). If no use has been recorded, it returns an empty record.
 func (s *State) CredentialUse(id string) CredentialUse {
 	u, _ := deref(s.credentialUses.Get(id))
 	u.ID = id
 	return u
 }
 
-// RecordsUseOf reports whether calls have been recorded since the credential was issued.
+// RecordsUseOf reports whether the cluster has been recording credential use for the whole time since c was issued.
 func (s *State) RecordsUseOf(c *Certificate) bool {
 	return s.FeatureLevel() >= FinishedLevel && !c.NotBefore.Before(max(s.ledger.WritesSince, s.cluster.Unaccounted))
 }
@@ -74,7 +79,8 @@ func (c Certificate) isFromLogin() bool {
 	return c.Role == RoleForeign || (c.Token != nil && c.Token.Parent != "")
 }
 
-// UseID returns the id under which a caller's calls are recorded, or "". A child token counts as its parent.
+// UseID returns the id of the usage record for a caller's credential, or "" if the use of that credential is not tracked. The use of a
+// child token is recorded under its parent token.
 func (s *State) UseID(who Actor, shown Credential) string {
 	c, recorded := s.Certificate(shown)
 	id := ""
@@ -103,12 +109,12 @@ func (s *State) tracksCredential(id string) bool {
 	return c != nil && c.RevokedAt == 0 && !c.isFromLogin()
 }
 
-// RecordCredentialUse is a node's report of the credentials that it was shown.
+// RecordCredentialUse is the command by which a node reports which credentials clients have presented to it.
 type RecordCredentialUse struct {
 	Calls []CredentialCall `cbor:"1,keyasint,omitempty" level:"5"`
 }
 
-// CredentialCall is one call in such a report.
+// CredentialCall is one item of a RecordCredentialUse command. It says that a credential was presented from an address at a given time.
 type CredentialCall struct {
 	ID      string `cbor:"1,keyasint,omitempty" level:"5"`
 	Address string `cbor:"2,keyasint,omitempty" level:"5"`
@@ -150,7 +156,8 @@ func (u CredentialUse) withCall(address string, at Time) CredentialUse {
 	return u
 }
 
-// noteRenewal records how early a token renews itself. It is called before the token gets its new date.
+// noteRenewal records how much lifetime a token had left when its own holder renewed it. It must be called before the token's expiry is
+// extended.
 func (x *execution) noteRenewal(token Certificate) {
 	if x.state.FeatureLevel() < FinishedLevel || x.entry.Credential.Serial != token.Serial || token.isFromLogin() {
 		return

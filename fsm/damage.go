@@ -6,18 +6,21 @@ import (
 	"hash/crc32"
 )
 
-// The state lives in memory for months, and a snapshot would give a record with a flipped bit a fresh checksum. The irreplaceable
-// records therefore get a checksum as soon as they are stored: each key, the tombstones together, and the master's record, whose
-// public key encrypts the backups. The checksum is the CRC-32C that the record has in a snapshot, and is not replicated.
+// This file detects memory corruption in the state. The state stays in memory for months, and if a bit flipped during that time, the next
+// snapshot would store the damaged record with a valid checksum. Records that cannot be replaced therefore get a checksum as soon as they
+// are stored in memory. Each key has a checksum, and all tombstones share one. The master key's record has one too, because its public key
+// encrypts the backups. The checksum is the same CRC-32C that the record has in a snapshot. It is not replicated.
 //
-// A record is checked whenever it is encoded, and before it is replaced. A mismatch is only noted, so Apply has the same results with
-// and without damage. From then on no state of that machine can be written, because a later record may have been derived from the
-// damaged record. The last snapshot and the log stay as they are, and a restart rebuilds the state from them.
+// A record is checked whenever it is encoded, and before it is replaced. A mismatch is recorded but does not fail the command, so that
+// Apply gives the same results on damaged and healthy nodes. After a mismatch, this state machine refuses to write out any version of its
+// state, because later records may have been derived from the damaged one. The last snapshot and the log stay as they are, and a restart
+// rebuilds the state from them.
 
 // ErrDamaged reports that a record in memory is no longer what was stored.
 var ErrDamaged = errors.New("a record in the node's memory is damaged")
 
-// Damage returns the first difference that was found in any state of this machine, or nil. It wraps ErrDamaged, and may name a key.
+// Damage returns an error for the first memory corruption that was detected, or nil. All versions of the state in one state machine share
+// this result. The error wraps ErrDamaged, and may name a key.
 func (s *State) Damage() error {
 	if err := s.damage.Load(); err != nil {
 		return *err
@@ -29,13 +32,15 @@ func (s *State) noteDamage(what string) {
 	s.damage.CompareAndSwap(nil, new(fmt.Errorf("%w: %s", ErrDamaged, what)))
 }
 
-// CheckRecords encodes every record, compares the checksums, and returns Damage.
+// CheckRecords checks the whole state for memory corruption, by encoding every record and comparing the checksums. It returns the same
+// error as Damage.
 func (s *State) CheckRecords() error {
 	return s.records(func([]byte) error { return s.Damage() })
 }
 
-// CheckKey returns an error that wraps ErrDamaged if a key's record differs from what was stored. It is for uses that no HSM checks,
-// such as those of a public key. Damage to other records does not matter.
+// CheckKey checks one key's record for memory corruption, and returns an error that wraps ErrDamaged if it finds any. It protects
+// operations in which no HSM checks the key, such as those that use only the public key. Damage to other records does not affect the
+// result.
 func (s *State) CheckKey(name KeyName) error {
 	stored, exists := s.keys.Get(name)
 	if !exists {
@@ -48,15 +53,16 @@ func (s *State) CheckKey(name KeyName) error {
 	return nil
 }
 
-// checkMisnamedKey runs when a name was not found. A key whose name is damaged would otherwise seem never to have existed.
+// checkMisnamedKey is called when the lookup of a key by name has failed. It checks whether the key exists but its stored name has been
+// corrupted in memory. Without this check, such a key would seem never to have existed.
 func (s *State) checkMisnamedKey(name KeyName) {
 	if s.byName.misnamed(name) != nil {
-		_ = s.CheckKey(name) // it notes the damage
+		_ = s.CheckKey(name) // CheckKey records the damage in the state, so its error is not needed
 	}
 }
 
-// sumOfKey returns the checksum of a key's record. It wipes the frame afterwards, because the buffer may outlive the key's
-// destruction.
+// sumOfKey returns the checksum of a key's record. It wipes the encoded record from the buffer afterwards, because the buffer may still
+// exist after the key has been destroyed.
 func (f *frame) sumOfKey(k *Key) uint32 {
 	framed := f.of(keyKind, k)
 	defer clear(framed)
@@ -72,16 +78,17 @@ func (s *State) checkKey(stored *storedKey, sum uint32) (intact bool) {
 	return true
 }
 
-// describeKey quotes the name, which may itself be the damaged part.
+// describeKey identifies a key's record in an ErrDamaged message. It quotes the key's name, because the name itself may be corrupted.
 func describeKey(k *storedKey) string { return fmt.Sprintf("that of key %q", k.name) }
 
-// checkReplacedKey checks a key's old record, from which a command has derived the new record. stored is nil for a new key.
+// checkReplacedKey verifies the checksum of a key's old record before a command replaces it. Any damage would carry over, because the new
+// record is derived from the old one. stored is nil for a new key.
 func (s *State) checkReplacedKey(stored *storedKey, record *Key) (intact bool) {
 	return stored == nil || s.checkKey(stored, s.scratchFrame.sumOfKey(record))
 }
 
-// sumNewRecords computes the checksums of the records that were stored since its last call. It runs after an entry, because until
-// then a command may go on changing a record that it has stored.
+// sumNewRecords computes the checksums of the records that were stored since it was last called. It runs only after a log entry has been
+// fully applied, because until then the command may still modify a record that it has stored.
 func (s *State) sumNewRecords() {
 	if len(s.unsummed) > 0 {
 		var room Key
@@ -95,14 +102,15 @@ func (s *State) sumNewRecords() {
 	}
 	next := masterSum{of: s.master, sum: sumOfMaster(s.master)}
 	if s.CheckMaster() != nil {
-		next.sum = ^next.sum // the new record was made from the damaged one, and must not pass either
+		// The new record was derived from a damaged record. Invert its checksum, so that it fails the check too.
+		next.sum = ^next.sum
 	}
 	s.masterSum = next
 }
 
 func (p *storedKey) setSum(sum uint32) { p.sum, p.summed = sum, true }
 
-// masterSum is the checksum of one record of the master.
+// masterSum holds the checksum of the master key's record, together with a pointer to the record from which it was computed.
 type masterSum struct {
 	of  *Master
 	sum uint32
@@ -123,8 +131,9 @@ func (s *State) CheckMaster() error {
 	return fmt.Errorf("%w: %s", ErrDamaged, what)
 }
 
-// tombstoneSum is a tombstone's part of tombstones.checksum. The parts are combined by XOR, so that a replaced tombstone can be
-// taken out. If that tombstone was damaged, the difference stays in the checksum.
+// tombstoneSum returns the checksum of one tombstone. tombstones.checksum is the XOR of these checksums, so a tombstone that is replaced
+// can be removed from it by another XOR. If that tombstone was damaged in the meantime, the two values do not cancel out, and the damage
+// can still be detected.
 func tombstoneSum(record []byte) uint32 { return crc32.Checksum(record, castagnoli) }
 
 func (s *State) checkTombstones(checksum uint32) {

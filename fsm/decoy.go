@@ -1,10 +1,12 @@
 package fsm
 
-// MaxDecoys bounds the keys that are marked as decoys. Each request that names a key looks up that key's mark.
+// MaxDecoys is the most keys that may be marked as decoys. The number is limited because every request that names a key searches these
+// marks.
 const MaxDecoys = 1000
 
-// decoy marks a key that no caller has a reason to use. The mark is stored apart from the key's record, so that no revision, history,
-// proof or export gives the decoy away. Names are never reused, so a mark may outlive its key.
+// decoy marks a key as a trap: no legitimate caller has a reason to use it. The mark is stored separately from the key's record, so that
+// the key's revision, history, proofs and exports do not reveal it. A mark may remain after its key is gone. That is harmless, because key
+// names are never reused.
 type decoy struct {
 	Key KeyName `cbor:"1,keyasint,omitempty" level:"3"`
 }
@@ -26,8 +28,8 @@ type SetDecoy struct {
 
 func (c SetDecoy) key() KeyName { return c.Name }
 
-// apply has the same result, barrier and event whether it sets or removes the mark, and none of them names the key. Otherwise they
-// would reveal which keys are decoys.
+// apply sets or removes the decoy mark. Its result, its barrier and its event are the same in both cases, and none of them names the key.
+// Otherwise they would reveal which keys are decoys.
 func (c SetDecoy) apply(x *execution) error {
 	switch {
 	case x.state.KeyRecord(c.Name) == nil:
@@ -35,7 +37,9 @@ func (c SetDecoy) apply(x *execution) error {
 	case c.Decoy && !x.state.Misuses().Decoy(c.Name) && x.state.decoys.Len() >= MaxDecoys:
 		return refuse(CodeLimit, "%d keys are marked as decoys, which is the limit", MaxDecoys)
 	}
-	if err := x.restrictAll(); err != nil { // each node reads the marks from its own state, so the answer waits for all of them
+	// Each node reads the decoy marks from its own copy of the state, so the caller's reply must wait until the change is in force on all
+	// nodes.
+	if err := x.restrictAll(); err != nil {
 		return err
 	}
 	if c.Decoy {

@@ -11,25 +11,28 @@ import (
 	"github.com/conclave-vault/conclave/internal/release"
 )
 
-// A delta turns one state into a later state. It consists of the later state's records, framed as in a snapshot, except that each run
-// of records which the earlier state also has is replaced by a reference. The format does not depend on the kinds of record, so it
-// covers whatever is added to the state. runKind is the record kind of such a reference.
+// A delta holds the difference between an earlier state and a later state. It lists the later state's records in the same format as a
+// snapshot, with one exception: consecutive records that the earlier state also has are replaced by a single reference, called a run. The
+// format does not depend on the kinds of record, so it also covers kinds that are added later. runKind is the record kind that marks a run.
 const runKind = 255
 
-// run refers to records of the earlier state by their positions in its snapshot. Runs ascend and do not overlap.
+// run stands for Count consecutive records that are unchanged from the earlier state. From is the position of the first of them in the
+// earlier state's snapshot. The runs in a delta are in ascending order and do not overlap.
 type run struct {
 	From  uint64 `cbor:"1,keyasint,omitempty"`
 	Count uint64 `cbor:"2,keyasint,omitempty"`
 }
 
-// recordSum is the beginning of a record's SHA-256. A collision cannot go unnoticed: the digest is compared when a delta is applied.
+// recordSum identifies a record by the first 16 bytes of its SHA-256. A collision would be detected, because the digest of the whole state
+// is checked after a delta has been applied.
 type recordSum [16]byte
 
-// Baseline is all that WriteDelta needs of the earlier state: the position of each record, by its hash. It holds no key material.
+// Baseline summarises an earlier state, so that WriteDelta can tell which records have changed since. It maps the hash of each record to
+// the record's position in a snapshot. It holds no key material.
 type Baseline struct{ positions map[recordSum]uint64 }
 
-// Baseline returns the baseline of this state. If the records no longer match the state's Digest, it notes Damage, and no delta is
-// written afterwards.
+// Baseline returns a summary of this state, against which later deltas can be written. It also checks the records against the state's
+// Digest. A mismatch is recorded as memory corruption (see Damage), after which WriteDelta refuses to write.
 func (s *State) Baseline() *Baseline {
 	b, at := &Baseline{positions: make(map[recordSum]uint64, s.keys.Len())}, uint64(0)
 	digest := newDigester()
@@ -41,8 +44,8 @@ func (s *State) Baseline() *Baseline {
 	return b
 }
 
-// visitSummedRecords visits the records in the order of a snapshot, and adds them to a digest. It encodes a key only if visit calls
-// framed, because Digest caches the hashes of keys.
+// visitSummedRecords calls visit with the hash of each record, in snapshot order, and adds each record to digest. visit can call framed to
+// get the encoded record. A key's record is encoded only on such a call, because Digest already caches the hashes of keys.
 func (s *State) visitSummedRecords(digest *digester, visit func(number byte, sum recordSum, framed func() []byte)) {
 	var f frame
 	visitEncoded := func(framed []byte) bool {
@@ -57,7 +60,8 @@ func (s *State) visitSummedRecords(digest *digester, visit func(number byte, sum
 			s.recordsOf(k, &f, visitEncoded)
 			continue
 		}
-		sums := make([]recordSum, 0, s.keys.Len()) // copied, so that a slow writer does not hold the digest's lock
+		// Copy the hashes first, so that the digest's lock is not held while visit waits for a slow writer.
+		sums := make([]recordSum, 0, s.keys.Len())
 		s.parts.each(s, func(part *[32]byte) {
 			digest.addKeyHash(part)
 			sums = append(sums, recordSum(part[:]))
@@ -69,13 +73,13 @@ func (s *State) visitSummedRecords(digest *digester, visit func(number byte, sum
 	}
 }
 
-// WriteDelta streams the difference between the baseline's state and this state. It makes the checks of WriteCheckedSnapshot, except
-// on unchanged keys, which it does not write.
+// WriteDelta writes the difference between this state and the earlier state that since describes. It checks the records for damage as
+// WriteCheckedSnapshot does. Unchanged keys are neither written nor checked.
 func (s *State) WriteDelta(w io.Writer, since *Baseline) error {
 	if err := s.Damage(); err != nil {
 		return err
 	}
-	out := bufio.NewWriter(w) // it keeps the first error for Flush
+	out := bufio.NewWriter(w) // write errors can be ignored below, because Flush returns the first one
 	var kept run
 	var f frame
 	endRun := func() {
@@ -87,8 +91,9 @@ func (s *State) WriteDelta(w io.Writer, since *Baseline) error {
 	check := s.newReadBack()
 	s.visitSummedRecords(&check.digest, func(number byte, sum recordSum, framed func() []byte) {
 		at, had := since.positions[sum]
-		// The backup's own check has decoded the unchanged records. Records of the small kinds are decoded again, because the changed
-		// records are checked against them.
+		// Decode the records to check that a restore would accept them. Unchanged use records and ordinary requests are skipped, because
+		// they were decoded when the full backup was checked. The other kinds, apart from keys, have few records. They are decoded even if
+		// unchanged, because the changed records are validated against them.
 		checkedBefore := had && (number == useKind || number == ordinaryRequestKind)
 		if number != keyKind && !checkedBefore {
 			check.decode(framed())
@@ -108,15 +113,15 @@ func (s *State) WriteDelta(w io.Writer, since *Baseline) error {
 		return err
 	}
 	endRun()
-	_, _ = out.Write(make([]byte, 4)) // the end mark
+	_, _ = out.Write(make([]byte, 4)) // four zero bytes mark the end of the records
 	return out.Flush()
 }
 
-// ApplyDelta returns the state that results from applying a delta to this state. Its errors wrap ErrSnapshot. The delta does not say
-// which state it was written against, so the caller must compare the digest of the result.
+// ApplyDelta returns the state that results from applying a delta to this state. Its errors wrap ErrSnapshot. A delta does not record which
+// state it was based on, so the caller must check that the result has the expected digest.
 func (s *State) ApplyDelta(r io.Reader) (*State, error) {
 	next, stop := iter.Pull(func(yield func([]byte) bool) {
-		_ = s.records(func(framed []byte) error { // the only error is the one below
+		_ = s.records(func(framed []byte) error { // the only possible error is the io.EOF that stops the iteration
 			if !yield(framed[frameSize:]) {
 				return io.EOF
 			}
@@ -139,10 +144,10 @@ func (s *State) ApplyDelta(r io.Reader) (*State, error) {
 	}
 }
 
-// patch is a delta that is being applied.
+// patch holds the progress of ApplyDelta while it builds the new state.
 type patch struct {
 	earlier  func() ([]byte, bool) // returns the next record of the earlier state
-	position uint64                // of that record
+	position uint64                // the position of the earlier state's next record
 	into     *restoration
 	begun    bool
 }
@@ -176,8 +181,9 @@ func (p *patch) restoreRecord(record []byte) error {
 	return p.into.restore(record[0], record[1:], first)
 }
 
-// BringsMaterial reports whether the event stored something that only a backup can bring back: a new version of any key, a wallet's
-// descriptor, or anything else that is added by a command which needs the master key and is not a use.
+// BringsMaterial reports whether the event stored data that, if lost, could be recovered only from a backup. That covers a new version of
+// any key, and a wallet's descriptor. It also covers anything else added by a command that needs the master key, unless the command is
+// merely a use of a key.
 func (e Event) BringsMaterial() bool {
 	d := e.Action.Deed()
 	return e.From == "" && e.To == StatePreActive.String() || d.Has(NeedsMaster|Grows) && !d.Uses() || e.fixesDescriptor()
