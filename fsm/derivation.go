@@ -2,17 +2,20 @@ package fsm
 
 import "slices"
 
-// Derivation says how an AES key becomes one key for each context, in the construction of Vault and OpenBao. It is fixed when the
-// key is made. The numbers are stored: append only.
+// Derivation says how a separate key is derived from an AES key for each context that a caller supplies. The construction is that of Vault
+// and OpenBao. A key's Derivation is fixed when the key is created. The numbers are stored, so new values may only be appended.
 type Derivation uint8
 
 const (
-	DerivationNone       Derivation = 0 // the key itself encrypts
-	DerivationHKDF       Derivation = 1 // HKDF-SHA256 of the key, with the context as info; nonces are random
-	DerivationConvergent Derivation = 2 // likewise, and the nonce is a MAC of the plaintext, so equal plaintexts give equal ciphertexts
+	DerivationNone Derivation = 0 // nothing is derived: the stored key encrypts the data
+	// DerivationHKDF derives each key with HKDF-SHA256, using the context as the info parameter. Nonces are random.
+	DerivationHKDF Derivation = 1
+	// DerivationConvergent derives keys as DerivationHKDF does. The nonce is a MAC of the plaintext, so equal plaintexts give equal
+	// ciphertexts.
+	DerivationConvergent Derivation = 2
 )
 
-// DerivesKeys is listed in Capability.Operations by a device that can use keys with a Derivation.
+// DerivesKeys is the name that a device lists in Capability.Operations if it can use keys that have a Derivation.
 const DerivesKeys = "derive-key"
 
 // checkDerivation refuses a derived key that some node could not use, because clients may call any node.
@@ -39,7 +42,8 @@ func (c CreateKey) validDerivation() error {
 	return nil
 }
 
-// checkNoRotation allows NoRotation only for an imported key, whose next versions are made outside the cluster.
+// checkNoRotation allows the setting NoRotation only for an imported key, because such a key can get its next versions from outside the
+// cluster.
 func (c CreateKey) checkNoRotation(from origin) error {
 	if c.NoRotation && from.importKey == "" {
 		return invalid("only a key that is imported with its private or secret key can forbid rotation")

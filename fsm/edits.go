@@ -7,19 +7,22 @@ import (
 	"strings"
 )
 
-// Edit is one value of a key that an update has changed. See UpdateKey.LogValues.
+// Edit records the old and the new value of one field of a key, for the event that logs an update. See UpdateKey.LogValues.
 type Edit struct {
-	Field    string  // owner, description, purpose, "label NAME" or "link KIND"
-	Was, Now *string // nil: the value was absent before, or is absent now
+	Field string // owner, description, purpose, "label NAME" or "link KIND"
+	// Was is the old value, or nil if there was none. Now is the new value, or nil if the update has removed the value.
+	Was, Now *string
 }
 
-// An event must stay below maxEvent together with its command and a full label "users".
+// These constants limit the text that lists an update's edits. The whole event must stay below maxEvent, even if it also holds its command
+// and a label "users" of the maximum size.
 const (
 	maxEditsBytes = 4 << 10
-	maxEditRunes  = MaxDescription // of one value; only a label can be longer
+	maxEditRunes  = MaxDescription // a longer value is truncated; only a label's value can be longer
 )
 
-// WithLogValues sets LogValues on an update if the feature level allows it, and returns any other command as it is. It is for the proposer.
+// WithLogValues makes an UpdateKey command log its old and new values, if the cluster's feature level allows that. It returns any other
+// command unchanged. The node that proposes the command calls it.
 func (s *State) WithLogValues(c Command) Command {
 	if update, is := c.(UpdateKey); is {
 		update.LogValues = s.Admits(UpdateKey{LogValues: true}).Code == CodeOK
@@ -28,8 +31,8 @@ func (s *State) WithLogValues(c Command) Command {
 	return c
 }
 
-// withoutLogValues returns the command without LogValues, for a request or an event, so that approvers with an older program can still read
-// it.
+// withoutLogValues clears LogValues before a command is stored in an approval request or an event. An approver who runs an older release
+// does not know that field, and could not read the command otherwise.
 func withoutLogValues(c Command) Command {
 	if update, is := c.(UpdateKey); is {
 		update.LogValues = false
@@ -89,7 +92,8 @@ func labelValue(k *Key, name string) *string {
 // bytes.
 var editEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 
-// editsDetail formats edits as: changed="label team" was="web" now="pay". Edits that do not fit are counted in unlisted=N.
+// editsDetail formats edits for an event's detail, for example: changed="label team" was="web" now="pay". If the text would grow too long,
+// it ends with unlisted=N, where N is the number of edits that were left out.
 func editsDetail(all []Edit) (detail string) {
 	part := func(name string, value *string) string {
 		if value == nil {

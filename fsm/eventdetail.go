@@ -7,27 +7,29 @@ import (
 	"time"
 )
 
-// Some facts exist only in the text of an event's detail. These texts are hashed into the log, so they never change. This file has
-// the parser for their fields.
+// This file parses Event.Detail, the text of name=value words that describes an event. Some facts are recorded nowhere else. The text is
+// hashed into the lifecycle log, so it never changes.
 
-// Field is one word of a detail: name=value, or a name alone.
+// Field is one word of an event's detail. It has the form name=value, or is only a name.
 type Field struct {
-	Name  string
-	Items []string // the value without its quotes, split at the commas outside them; empty for a name alone
-	Text  string   // the word as the log has it
+	Name string
+	// Items is the value as a list: it is split at each comma outside quotes, and the quotes are removed. Items is empty if the field has
+	// no value.
+	Items []string
+	Text  string // the whole word, exactly as it appears in the log
 }
 
 // Value returns the whole value without its quotes.
 func (f Field) Value() string { return strings.Join(f.Items, ",") }
 
-// Fields are the words of a detail in their order. A name may occur several times.
+// Fields holds the words of an event's detail, in their original order. A name may occur several times.
 type Fields []Field
 
-// ReadDetail splits a detail into its fields. Text inside a Go string literal, or inside the quotes that Quoted adds, is never taken
-// for a field.
+// ReadDetail splits an event's detail into fields. Quoted text is never split, so it cannot be mistaken for a field of its own. Both Go
+// string literals and the single quotes that Quoted adds count as quoting.
 func ReadDetail(detail string) Fields { return readFields(detail, unquotePrefix) }
 
-// Fields reads the event's detail.
+// Fields parses the event's detail into its fields.
 func (e Event) Fields() Fields {
 	if strings.HasPrefix(e.Subject, WalletSubject("")) {
 		return e.walletFields()
@@ -35,18 +37,18 @@ func (e Event) Fields() Fields {
 	return ReadDetail(e.Detail)
 }
 
-// walletFields parses an event of a wallet's history. Its values are never quoted, so a quote in the id of a wallet withdrawal is
-// part of the id.
+// walletFields parses the detail of an event in a wallet's history. Such events never quote their values, so a quotation mark is an
+// ordinary character here. The id of a wallet withdrawal may contain that character.
 func (e Event) walletFields() Fields {
 	return readFields(e.Detail, func(text string) (string, int) { return text[:1], 1 })
 }
 
-// readFields splits a text into fields. It calls next wherever the text does not continue with a separator. next returns the decoded
-// text of the first token in its argument, and that token's length in bytes.
+// readFields splits a text into fields. It handles the separators (space, "=" and ",") itself, and calls next to read everything else. next
+// reads one token from the start of its argument, and returns the token's decoded text and the number of bytes that it consumed.
 func readFields(text string, next func(string) (string, int)) (all Fields) {
 	var part []byte
 	for text = strings.TrimLeft(text, " "); text != ""; text = strings.TrimLeft(text, " ") {
-		var parts []string // the name, and then the items
+		var parts []string // the field's name, followed by the items of its value
 		end := 0
 		for end < len(text) && text[end] != ' ' {
 			if (text[end] == '=' && parts == nil) || (text[end] == ',' && parts != nil) {
@@ -62,7 +64,8 @@ func readFields(text string, next func(string) (string, int)) (all Fields) {
 	return all
 }
 
-// unquotePrefix reads a quotation, an escaped apostrophe or one byte. A quote that is never closed stands for itself.
+// unquotePrefix decodes the first token of text, and returns the result and the number of bytes consumed. A token is a quoted string, an
+// escaped apostrophe or a single byte. A quotation mark that is never closed is read as an ordinary character.
 func unquotePrefix(text string) (meaning string, length int) {
 	switch {
 	case text[0] == '"':
@@ -104,7 +107,7 @@ func (fs Fields) Without(name string) Fields {
 	return slices.DeleteFunc(slices.Clone(fs), func(f Field) bool { return f.Name == name })
 }
 
-// String returns the fields as the log has them.
+// String joins the fields into one text, with each field exactly as it appears in the log.
 func (fs Fields) String() string {
 	words := make([]string, len(fs))
 	for i, f := range fs {
@@ -113,7 +116,8 @@ func (fs Fields) String() string {
 	return strings.Join(words, " ")
 }
 
-// Edits separates the edits of a key's update from its other fields, such as "labels" or "rotate_every=48h0m0s".
+// Edits parses the event of an update to a key. It returns each group of changed=, was= and now= fields as an Edit. All remaining fields,
+// such as "labels" or "rotate_every=48h0m0s", are returned in others.
 func (fs Fields) Edits() (edits []Edit, others Fields) {
 	for _, f := range fs {
 		switch last := len(edits) - 1; {
@@ -130,16 +134,16 @@ func (fs Fields) Edits() (edits []Edit, others Fields) {
 	return edits, others
 }
 
-// firstAt names the field that a restore adds to an event which it repeats.
+// firstAt is the name of a field in an event's detail. A restore adds this field when it repeats an event that the backup lacks.
 const firstAt = "first_at"
 
-// heldBy reports whether the event of a certificate names the given identity as the holder.
+// heldBy reports whether the given identity holds the certificate that the event is about.
 func (e Event) heldBy(who Actor) bool {
 	fields := e.Fields()
 	return fields.Has("name") && fields.Get("role") == string(who.Role()) && fields.Get("name") == who.Name()
 }
 
-// mountSettings returns the settings that the event of a SetMount records.
+// mountSettings reads a mount's settings back from the event that a SetMount command has logged.
 func (e Event) mountSettings() Mount {
 	path, fields := strings.TrimPrefix(e.Subject, "mount/"), e.Fields()
 	return Mount{
@@ -149,8 +153,9 @@ func (e Event) mountSettings() Mount {
 	}
 }
 
-// evidence returns what the event of a hold, a keep or a withdrawn sign-off says about a version being needed, or nil. A hold that a
-// restore has caused has no in_use field, and gives nil.
+// evidence parses an event that suggests that a key version is still needed: its destruction was held, it was marked as kept, or its
+// sign-off was withdrawn. It returns nil for any other event. It also returns nil if a restore caused the hold, because that event has no
+// in_use field.
 func (e Event) evidence() *lostEvidence {
 	field := "cause"
 	if e.Action == actionHold {
@@ -163,12 +168,13 @@ func (e Event) evidence() *lostEvidence {
 	if !ofKey || e.Version == 0 || !fields.Has(field) {
 		return nil
 	}
-	age, _ := time.ParseDuration(fields.Get("age")) // only a read has one
+	age, _ := time.ParseDuration(fields.Get("age")) // the field exists only if the cause is BecauseRead
 	cause := FateCause(fields.Get(field))
 	return &lostEvidence{action: e.Action, name: name, version: e.Version, cause: cause, age: age, reason: e.Reason}
 }
 
-// onlyTightens reports whether the event's text shows that the command gave no access, although commands of its kind can give access.
+// onlyTightens reports whether the event's text proves that its command gave no new access. It covers the commands that can either widen or
+// narrow access, such as a change of a wallet's rules.
 func (e Event) onlyTightens() bool {
 	switch fields := e.Fields(); e.Action {
 	case "key.set-rules":

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// This file has every transition that decides whether an old version is destroyed. The rule is:
+// This file has every state transition that decides whether an old key version is destroyed. A version is finished once no data needs it.
+// It is kept if there is evidence that data still needs it. It is held if its scheduled destruction was stopped. The rule is:
 //
 //	No job's range and no schedule destroys a held or kept version.
 //
@@ -31,7 +32,8 @@ import (
 //	HELD      State is StateDestroyScheduled, Held is set, and there is no date. A held version is kept too, unless only a
 //	          doubt has held it.
 //
-// FateCause lists what is evidence, and what is a doubt. Who begins the wait decides what can hold it:
+// The constants of FateCause say which causes are evidence that a version is needed, and which are only doubts. What can hold a destruction
+// depends on who ordered the destruction:
 //
 //	ordered by                 its condition      it begins from   it is held when the version is
 //	a class with auto_destroy  DestroyIfFinished  FINISHED         called, no longer finished, or in use
@@ -40,37 +42,43 @@ import (
 //	a person, by name          none               any              in use
 //	a person, with override    InUseOverridden    any              never
 //
-// "In use" is State.whyInUse, which is false in a class without protect_in_use, and for a compromised version.
+// State.whyInUse decides whether a version is "in use". A version never counts as in use if it is compromised, or if its class lacks
+// protect_in_use.
 //
-// A method of KeyVersion changes a copy that its caller stores. A method of Key stores the key and logs the event. Feature levels
-// below 6 have no kept versions, and their rules are in fatelevels.go. What a node sends is decided in fatereports.go and
-// signoffrange.go, and the dates that users see in fatedates.go.
+// In this file, a method of KeyVersion changes a copy of the version, which the caller must store. A method of Key stores the key and logs
+// the event itself.
+//
+// Feature levels below 6 have no kept versions, and fatelevels.go has their rules. fatereports.go and signoffrange.go decide what a node
+// reports and proposes. fatedates.go computes the dates that users see.
 
-// signOff finishes an old version. A range never reaches a kept version, because Schedule.Covers skips it. A sign-off by name does
-// reach a kept version, and overrules all evidence so far.
+// signOff records the statement that no data needs this old version any more, which makes the version finished. byName is true if the
+// command named this version, and false if it gave a range of versions. A range never includes a kept version, because Schedule.Covers
+// skips it. A sign-off by name applies to a kept version too, and overrules all earlier evidence that the version is needed.
 func (v *KeyVersion) signOff(x *execution, byName bool) {
 	v.SignOff = &SignOffRecord{At: x.state.now, By: x.entry.Actor}
 	v.Kept = nil
 	if byName {
 		v.NamedAt = x.state.now
 	}
-	// Without the hold, a class with auto_destroy begins the wait again. A range would also end the hold of a version that is
-	// not kept. Level 6 is frozen with that fault, so proposers stop a range before such a version: see Schedule.FirstHeld.
+	// The sign-off ends a hold, so that a class with auto_destroy can schedule the destruction again.
+	//
+	// A sign-off of a range also ends the hold, if the version is held but not kept. That is a fault, but the rules of level 6 can no
+	// longer change. Proposers avoid it by ending the range before such a version: see Schedule.FirstHeld.
 	if v.DestroyIfFinished && x.state.keepsVersions() {
 		v.Held = nil
 	}
 }
 
-// withdrawSignOff ends a version's sign-off, and keeps the version if the cause is evidence. The event carries a command, so that
-// a restore by any release repeats it.
+// withdrawSignOff cancels a version's sign-off. If the cause is evidence that the version is needed, it also marks the version as kept. The
+// logged event includes a WithdrawSignOff command, so that any release can repeat the withdrawal when it restores a backup.
 func (k *Key) withdrawSignOff(x *execution, n Version, cause FateCause, caller Actor, reason string) {
 	v, _ := k.Version(n)
 	v.SignOff = v.SignOff.withdrawnCopy(x.state.now, cause)
 	v.addEvidence(x, Keep{Cause: cause, Caller: caller})
 	v.spareCancelledBelowLevel6(x, cause)
 	k.putVersion(x, v)
-	// If a person withdrew the sign-off, the event already carries their command, which has opened a barrier. For any other cause the
-	// command is built here.
+	// The event needs a command for a restore to repeat. If a person withdrew the sign-off, x.command already holds their command, and that
+	// command has opened a barrier. In every other case, build an equivalent command here.
 	if cause != BecauseOrdered || x.result.Barrier != x.index {
 		toRepeat := WithdrawSignOff{Name: k.Name, Version: n, Reason: reason, Cancelled: cause == BecauseCancelled}
 		x.command = must(EncodeCommand(toRepeat))
@@ -83,7 +91,7 @@ func (k *Key) withdrawSignOff(x *execution, n Version, cause FateCause, caller A
 	x.command = nil
 }
 
-// keep makes a version kept, and logs the evidence.
+// keep marks a version as kept, which protects it from automatic destruction, and logs the evidence that it is still needed.
 func (k *Key) keep(x *execution, n Version, evidence Keep, reason string) {
 	v, _ := k.Version(n)
 	v.addEvidence(x, evidence)
@@ -97,8 +105,8 @@ func (k *Key) keep(x *execution, n Version, evidence Keep, reason string) {
 	})
 }
 
-// addEvidence makes a version kept and withdraws its sign-off. It does nothing if the cause is only a doubt. If the version is kept
-// already, the cause with the higher rank is recorded.
+// addEvidence records evidence that a version is still needed: it marks the version as kept, and withdraws any sign-off. It does nothing if
+// the cause is only a doubt (see FateCause). If the version is already kept, keepRanks decides which of the two causes is recorded.
 func (v *KeyVersion) addEvidence(x *execution, evidence Keep) {
 	if !x.state.keepsVersions() || !evidence.Cause.isEvidence() {
 		return
@@ -111,7 +119,8 @@ func (v *KeyVersion) addEvidence(x *execution, evidence Keep) {
 		evidence.At = cmp.Or(evidence.At, x.first, x.state.now)
 		v.Kept = &evidence
 	}
-	x.state.restriction = x.index // so that its event is saved beside the backups
+	// Mark the entry as a restriction, so that its event is saved beside the backups.
+	x.state.restriction = x.index
 }
 
 // keepOnRequest applies a person's decision that a version must stay (key sign-off --withdraw).
@@ -124,9 +133,11 @@ func (k *Key) keepOnRequest(x *execution, n Version, reason string) {
 	k.holdIfNeeded(x, n, "")
 }
 
-// beginWait records the conditions of an order to destroy. They replace the conditions of an earlier order, whose hold ends. A kept
-// version stays kept, but being kept holds only an order with a condition. The function changed (transitions.go) sets the state and
-// the date.
+// beginWait starts the waiting period of a destruction, by copying the conditions of the destroy command into the version. They replace the
+// conditions of any earlier command, and any hold ends. A kept version stays kept, but that holds the destruction only if the command has
+// IfFinished or UnlessKept.
+//
+// The version's state and date are set elsewhere, by the function named "changed" in transitions.go.
 func (v *KeyVersion) beginWait(order ChangeKey) {
 	v.DestroyIfFinished = order.IfFinished
 	v.DestroyUnlessKept = order.UnlessKept
@@ -134,7 +145,8 @@ func (v *KeyVersion) beginWait(order ChangeKey) {
 	v.Held = nil
 }
 
-// endWait clears the conditions and the hold of a cancelled destruction. keepCancelled must run afterwards.
+// endWait clears a version's conditions for destruction, and any hold, when the destruction is cancelled. The caller must then call
+// keepCancelled.
 func (v *KeyVersion) endWait() {
 	v.DestroyIfFinished = false
 	v.DestroyUnlessKept = false
@@ -142,7 +154,8 @@ func (v *KeyVersion) endWait() {
 	v.Held = nil
 }
 
-// keepCancelled keeps a version whose destruction a person has cancelled. Otherwise the next job would order the destruction again.
+// keepCancelled marks a version as kept after a person has cancelled its destruction. Otherwise the next job that retires old versions
+// would schedule the destruction again.
 func (k *Key) keepCancelled(x *execution, n Version) {
 	const reason = "its destruction was cancelled"
 	switch {
@@ -155,9 +168,11 @@ func (k *Key) keepCancelled(x *execution, n Version) {
 	}
 }
 
-// holdIfNeeded removes the date from a version's destruction if Schedule.causeToHold finds a cause, and reports whether it did. It
-// runs after each report on the version, after a person withdraws a sign-off, and on the date. The event does not name the caller:
-// see Misuse.
+// holdIfNeeded stops a version's scheduled destruction if Schedule.causeToHold finds a cause, and reports whether it did. The held
+// destruction loses its date.
+//
+// The check runs after each node's report about the version, after a person withdraws a sign-off, and when the destruction is due. The
+// event does not name the caller who used the version, because that caller may be able to read the log: see Misuse.
 func (k *Key) holdIfNeeded(x *execution, n Version, caller Actor) bool {
 	v, _ := k.Version(n)
 	cause, why := x.state.Schedule().causeToHold(k, &v, x.state.now)
@@ -176,12 +191,15 @@ func (k *Key) holdIfNeeded(x *execution, n Version, caller Actor) bool {
 	return true
 }
 
-// causeToHold returns why a version's destruction must be held at the given time, as a cause and as a clause for messages. Both are
-// empty if the destruction need not be held.
+// causeToHold returns why a version's destruction must not go ahead at the given time. cause is the value to store, and why is the same
+// reason in words, for messages. Both are empty if the destruction need not be held.
 func (s Schedule) causeToHold(k *Key, v *KeyVersion, at Time) (cause FateCause, why string) {
-	// The period of protect_in_use counts back from the order, because no caller could use the version afterwards.
+	// Look for uses in the protect_in_use period before the destruction was ordered (v.ChangedAt). The version has refused every use since
+	// then.
 	cause, why = s.state.whyInUse(k, v, v.ChangedAt)
-	askedSinceRestore := v.DestructionInterrupted() && cause == BecauseAsked // without a hold, the class would begin the wait again
+	// A destruction that a restore has interrupted has no date. It still needs a hold if a caller has asked for the version, or else the
+	// class would schedule it again.
+	askedSinceRestore := v.DestructionInterrupted() && cause == BecauseAsked
 	switch {
 	case v.DestroyAt.IsZero() && !askedSinceRestore:
 		return "", ""
@@ -195,12 +213,14 @@ func (s Schedule) causeToHold(k *Key, v *KeyVersion, at Time) (cause FateCause, 
 	return "", ""
 }
 
-// evidenceOfHold returns the evidence that the hold of a destruction adds. It is empty if only a doubt has caused the hold.
+// evidenceOfHold returns the evidence to record when a version's destruction is held. That evidence makes the version kept. The result is
+// empty if the hold was caused only by a doubt, such as a failed search.
 func (v *KeyVersion) evidenceOfHold(cause FateCause, caller Actor) Keep {
 	switch {
 	case cause == BecauseAsked || cause == BecauseUsed:
 		return Keep{Cause: cause, Caller: caller}
-	case v.Kept != nil && v.Kept.Cause == BecauseRead: // a held version must stay kept even if the lifetime grows
+	case v.Kept != nil && v.Kept.Cause == BecauseRead:
+		// Replace BecauseRead, which stops counting if the class gets a longer data lifetime. A held version must stay kept.
 		return Keep{Cause: BecauseUsed, Caller: v.Kept.Caller}
 	case cause == BecauseUnfinished && (v.signOffWithdrawnFor(BecauseSearched) || v.signOffWithdrawnFor(BecauseWritten)):
 		return Keep{}
@@ -208,19 +228,22 @@ func (v *KeyVersion) evidenceOfHold(cause FateCause, caller Actor) Keep {
 	return Keep{Cause: BecauseHeld}
 }
 
-// resumeAfterCompromise gives a held destruction a date again, because protect_in_use does not protect a compromised version. It
-// does so only for a destruction that a person has ordered by name, and reports whether it did.
+// resumeAfterCompromise schedules a held destruction again when the version is reported as compromised, because protect_in_use does not
+// protect a compromised version. It acts only if a person ordered the destruction by naming the version, and not if a job or a class did.
+// It reports whether it set a new date.
 func (v *KeyVersion) resumeAfterCompromise(x *execution, k *Key) bool {
 	if v.Held == nil || v.DestroysConditionally() {
 		return false
 	}
-	// The former date may have passed. A report of a compromise needs no approval, so it must not destroy anything at once.
+	// Start a whole new waiting period, because the original date may have passed. Reporting a compromise needs no approval, so the report
+	// must not destroy anything at once.
 	v.DestroyAt = x.state.now.Add(max(v.Held.Wait, x.state.Classes().Record(k.Class).MinDestroyWait))
 	v.Held = nil
 	return true
 }
 
-// applyReport applies a node's report of calls to a version. RecordUse has put the report into the ledger already.
+// applyReport updates a version's sign-off, kept mark and hold after a node has reported calls to the version. RecordUse has already stored
+// the report in the ledger of uses.
 func (k *Key) applyReport(x *execution, used UsedVersion) {
 	if !x.state.keepsVersions() {
 		k.applyReportBelowLevel6(x, used)
@@ -234,21 +257,22 @@ func (k *Key) applyReport(x *execution, used UsedVersion) {
 	k.holdIfNeeded(x, used.Version, used.By)
 }
 
-// recordWrite starts a replaced version's data lifetime again.
+// recordWrite notes that a replaced version has protected new data. The version's data lifetime then counts from that write.
 func (k *Key) recordWrite(x *execution, used UsedVersion) {
 	v, _ := k.Version(used.Version)
-	// An issuer is exempt, because its replaced versions go on signing status.
+	// An issuer's key is exempt, because its replaced versions keep signing revocation status, such as CRLs.
 	if written := min(used.WroteAt, x.state.now); written.After(v.WrittenAt) && k.Issues == "" {
 		v.WrittenAt = written
 		k.putWithoutRevision(x, v)
 	}
 }
 
-// withdrawIfCalled treats any call after a sign-off as evidence, and reports whether there was such a call.
+// withdrawIfCalled withdraws a version's sign-off if a node reports a call to the version after the sign-off. Any such call is evidence
+// that the version is still needed. It reports whether there was such a call.
 func (k *Key) withdrawIfCalled(x *execution, used UsedVersion) bool {
 	v := k.VersionRecord(used.Version)
-	// A failed search withdraws a sign-off without proving it wrong. A later call still counts against that sign-off, so that stray
-	// searches cannot hide real evidence.
+	// A sign-off that a failed search has withdrawn still counts here. The search was only a doubt, and did not make the version kept. If
+	// later calls were ignored, a stray search could hide real evidence that the version is needed.
 	wasSignedOff := v.SignedOff() || v.signOffWithdrawnFor(BecauseSearched)
 	switch {
 	case wasSignedOff && used.Asked:
@@ -261,8 +285,8 @@ func (k *Key) withdrawIfCalled(x *execution, used UsedVersion) bool {
 	return true
 }
 
-// keepIfCalled handles a call that contradicts no sign-off. The call keeps the version if it comes during the wait of an order with a
-// condition, or after the version's data lifetime.
+// keepIfCalled handles a reported call that has not withdrawn a sign-off. It marks the version as kept if a job or a class has scheduled
+// its destruction, or if its data lifetime is over.
 func (k *Key) keepIfCalled(x *execution, used UsedVersion) {
 	v := k.VersionRecord(used.Version)
 	if used.Asked && v.DestroysConditionally() && x.state.Schedule().Kept(k, v) == nil {
@@ -272,7 +296,8 @@ func (k *Key) keepIfCalled(x *execution, used UsedVersion) {
 	k.keepIfReadLate(x, used.Version, min(used.At, x.state.now), used.By)
 }
 
-// keepIfReadLate keeps a version if a read at the given time shows its data lifetime to be too short.
+// keepIfReadLate marks a version as kept if it was used to read data after its data lifetime had ended. Such a read shows that the lifetime
+// is too short. at is the time of the read.
 func (k *Key) keepIfReadLate(x *execution, n Version, at Time, caller Actor) {
 	const reason = "it was read after its data lifetime"
 	v, _ := k.Version(n)
@@ -281,29 +306,35 @@ func (k *Key) keepIfReadLate(x *execution, n Version, at Time, caller Actor) {
 	evidence.Caller = caller
 	switch kept := v.keptIn(class); {
 	case !late:
-	case v.SignedOff(): // the read came first, so the range would have skipped the version
+	case v.SignedOff():
+		// The read happened before the sign-off, but was reported after it. Had the read been known, the sign-off of a range would have
+		// skipped this version.
 		k.withdrawSignOff(x, n, BecauseUsed, caller, reason)
 	case kept == nil:
 		k.keep(x, n, evidence, reason)
-	case kept.Cause == BecauseRead && evidence.Age > kept.Age: // it stays kept until a lifetime covers the latest read
+	case kept.Cause == BecauseRead && evidence.Age > kept.Age:
+		// Record the greater age, so that the version stays kept until the class's data lifetime covers this latest read too.
 		v.Kept = &Keep{Cause: BecauseRead, At: kept.At, Caller: kept.Caller, Age: evidence.Age}
 		k.putWithoutRevision(x, v)
 	}
 }
 
-// withdrawIfDoubted withdraws a sign-off without keeping the version, so the next range may sign it off again.
+// withdrawIfDoubted withdraws a sign-off if a node's report casts doubt on it, without proving that the version is needed. The version is
+// not marked as kept, so a later sign-off of a range may include it again.
 func (k *Key) withdrawIfDoubted(x *execution, used UsedVersion) {
 	switch v := k.VersionRecord(used.Version); {
 	case !v.SignedOff():
 	case used.Searched:
 		k.withdrawSignOff(x, v.Version, BecauseSearched, "", "a search that found no version may have been for it")
-	case !used.WroteAt.IsZero() && !x.state.Schedule().UnmovedWrite(k, v).IsZero(): // the range would have skipped it
+	case !used.WroteAt.IsZero() && !x.state.Schedule().UnmovedWrite(k, v).IsZero():
+		// Had this write been reported in time, the sign-off of a range would have skipped the version.
 		k.withdrawSignOff(x, v.Version, BecauseWritten, "", "a write from before its sign-off was reported afterwards")
 	}
 }
 
-// keepOutlived checks the reads that the ledger already has against a data lifetime that is new to these keys, or shorter than
-// before. Otherwise the order of a read and a change of the class would decide whether data is lost.
+// keepOutlived marks versions as kept if their recorded reads came after the end of their data lifetime. Call it when the given keys get a
+// new or a shorter data lifetime. Without it, a late read would protect a version only if it came after the change of the class, and data
+// could be lost.
 func (x *execution) keepOutlived(keys func(func(*Key) bool)) {
 	var names []KeyName
 	for k := range keys {
@@ -320,8 +351,8 @@ func (x *execution) keepOutlived(keys func(func(*Key) bool)) {
 	}
 }
 
-// withdrawAllSignOffs withdraws every sign-off after the cluster has lost entries, because any lost entry may have withdrawn a
-// sign-off.
+// withdrawAllSignOffs withdraws the sign-offs of all versions of all keys. It runs when the cluster has lost log entries, because any of
+// the lost entries may have withdrawn a sign-off.
 func (x *execution) withdrawAllSignOffs() {
 	var signed []Key
 	x.state.scanKeys(func(name KeyName, k *Key) bool {
@@ -339,14 +370,16 @@ func (x *execution) withdrawAllSignOffs() {
 	}
 }
 
-// interruptWait removes the date from a destruction in a new epoch, because the destruction's cancellation may be lost. It reports
-// whether it changed the version. A class with auto_destroy begins the wait of a finished version again (DestructionInterrupted).
-// Every other destruction waits for a person.
+// interruptWait removes the date from a scheduled destruction when a new epoch begins, for example after a restore. The lost log entries
+// may have cancelled the destruction. It reports whether it changed the version.
+//
+// If the version is finished, a class with auto_destroy schedules the destruction again (see DestructionInterrupted). In every other case a
+// person must do so.
 func (v *KeyVersion) interruptWait() bool {
 	if v.State != StateDestroyScheduled || (v.DestroyAt.IsZero() && v.Held == nil) {
 		return false
 	}
-	if v.DestroyIfFinished && v.Held != nil { // without the hold, its class would schedule it again
+	if v.DestroyIfFinished && v.Held != nil { // leave the hold in place, or the class would schedule the destruction again
 		return false
 	}
 	v.DestroyAt = 0
@@ -355,11 +388,12 @@ func (v *KeyVersion) interruptWait() bool {
 	return true
 }
 
-// repeatHold applies a hold from the log of a lost epoch. The version is kept even if the backup is older than the destruction.
+// repeatHold is used by a restore to repeat a hold of a version's destruction that happened after the backup was taken. The version is
+// marked as kept even if its destruction was not yet scheduled in the backup.
 func (k *Key) repeatHold(x *execution, n Version, cause FateCause, reason string) {
 	v, _ := k.Version(n)
-	// A destruction that a person has ordered by name gets no hold, because a report of a compromise would give it a date
-	// again, and its cancellation may be lost.
+	// Do not set Held if a person ordered the destruction by naming the version. A report of a compromise gives such a held destruction a
+	// new date, which would be wrong if a lost log entry had cancelled the destruction.
 	if v.DestroyIfFinished && v.State == StateDestroyScheduled {
 		v.Held = &HeldDestruction{Cause: cause}
 	}

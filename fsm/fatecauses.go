@@ -9,53 +9,58 @@ import (
 // stored, and appear in events and in the API.
 type FateCause string
 
-// These causes are evidence that a version is needed. They keep it, and withdraw its sign-off.
+// These causes are evidence that a version is still needed. Each of them marks the version as kept, and withdraws its sign-off.
 const (
-	BecauseRead      FateCause = "read"      // it was read after its data lifetime
-	BecauseHeld      FateCause = "held"      // its destruction was held, and no call is known to have caused that
-	BecauseUsed      FateCause = "used"      // a call succeeded
-	BecauseAsked     FateCause = "asked"     // its state refused a caller who had the right
-	BecauseOrdered   FateCause = "command"   // a person withdrew its sign-off, or confirmed that it stays
-	BecauseCancelled FateCause = "cancelled" // a person cancelled its destruction
+	BecauseRead      FateCause = "read"      // the version was used to read data after its data lifetime had ended
+	BecauseHeld      FateCause = "held"      // the version's destruction was held, but not because of a known call
+	BecauseUsed      FateCause = "used"      // a call used the version successfully
+	BecauseAsked     FateCause = "asked"     // an authorised caller was refused because of the version's state
+	BecauseOrdered   FateCause = "command"   // a person withdrew the version's sign-off, or confirmed that the version must stay
+	BecauseCancelled FateCause = "cancelled" // a person cancelled the version's destruction
 )
 
-// These causes are only doubts. They withdraw a sign-off, and do not keep the version.
+// These causes are only doubts: the version may be needed, but nothing proves it. Each of them withdraws a sign-off, but does not mark the
+// version as kept.
 const (
-	BecauseSearched FateCause = "searched" // see UsedVersion.Searched
-	BecauseWritten  FateCause = "written"  // see Schedule.UnmovedWrite
-	BecausePrimary  FateCause = "primary"  // it became the primary version again
-	BecauseRestored FateCause = "restored" // the cluster lost entries, which may have withdrawn the sign-off
+	BecauseSearched FateCause = "searched" // a failed search may have been meant for the version: see UsedVersion.Searched
+	BecauseWritten  FateCause = "written"  // the version protected new data after it was replaced: see Schedule.UnmovedWrite
+	BecausePrimary  FateCause = "primary"  // the version became the primary version again
+	BecauseRestored FateCause = "restored" // the cluster lost log entries, which may have withdrawn the sign-off
 )
 
-// These causes hold a destruction, as BecauseUsed and BecauseAsked do.
+// These causes stop a scheduled destruction, which is then held. BecauseUsed and BecauseAsked can do that too.
 const (
-	BecauseHandedOut  FateCause = "handed-out" // its clients keep the secret, and may call only when they start
-	BecauseUnrecorded FateCause = "unrecorded" // uses within the period of protect_in_use may have been lost
-	BecauseUnfinished FateCause = "unfinished" // the condition of a job's or a class's order is no longer true
+	BecauseHandedOut  FateCause = "handed-out" // clients keep a copy of the secret, and may fetch it only when they start
+	BecauseUnrecorded FateCause = "unrecorded" // the record of uses may be incomplete for the period of protect_in_use
+	BecauseUnfinished FateCause = "unfinished" // a job or a class ordered the destruction on a condition that is now false
 )
 
-// keepRanks decides which of two causes a version records. A read ranks lowest, because a longer lifetime cancels it. A person's
-// decision ranks highest, because it answers the warning about a call. Only evidence has a rank.
+// keepRanks decides which cause is recorded when there are two reasons to keep a version: the higher rank wins. A late read ranks lowest,
+// because it stops counting if the class gets a longer data lifetime. A person's decision ranks highest, because it settles the warning
+// that a call has raised. Causes that are not evidence have no rank.
 var keepRanks = map[FateCause]int{
 	BecauseRead: 1, BecauseHeld: 2, BecauseUsed: 3, BecauseAsked: 3, BecauseOrdered: 4, BecauseCancelled: 4,
 }
 
 func (c FateCause) isEvidence() bool { return keepRanks[c] != 0 }
 
-// ByCall reports whether a call is the cause, so that no person has decided yet.
+// ByCall reports whether the cause is a client's call to the version. If so, no person has yet decided what should happen to the version.
 func (c FateCause) ByCall() bool { return c == BecauseRead || c == BecauseUsed || c == BecauseAsked }
 
-// Keep is the evidence that a version is needed. No range and no lifetime finishes such a version.
+// Keep records the evidence that a key version is still needed. A version with such a record is called kept. Neither the sign-off of a
+// range nor the end of its data lifetime makes a kept version finished.
 type Keep struct {
 	Cause FateCause `cbor:"1,keyasint,omitempty"`
 	At    Time      `cbor:"2,keyasint,omitempty"`
-	// Caller is the identity that made the call, or empty if that is not known. No event names the caller: see Misuse.
+	// Caller is the identity whose call is the evidence, or empty if that is not known. Events never name this identity, because it may be
+	// able to read the lifecycle log: see Misuse.
 	Caller Actor `cbor:"3,keyasint,omitempty"`
 	// Age is set for BecauseRead. It is the time from the version's last write to its latest read.
 	Age time.Duration `cbor:"4,keyasint,omitempty"`
 }
 
-// actionKeep logs evidence that has neither withdrawn a sign-off nor held a destruction.
+// actionKeep is the action of the event that marks a version as kept. It is used only if the evidence has neither withdrawn a sign-off nor
+// held a destruction, because those have their own events.
 const actionKeep Action = "key.keep"
 
 // Kept returns why a version is kept, or nil. The result must not be modified.
@@ -66,8 +71,8 @@ func (s Schedule) Kept(k *Key, v *KeyVersion) *Keep {
 	return v.keptIn(s.state.Classes().Record(k.Class))
 }
 
-// keptIn is like Schedule.Kept, but takes the class, which may be nil. A late read keeps the version unless the class has a data
-// lifetime that covers the read.
+// keptIn implements Schedule.Kept for the given class, which may be nil. A version that was kept because of a late read stops being kept if
+// the class's data lifetime is now long enough to include that read.
 func (v *KeyVersion) keptIn(c *Class) *Keep {
 	if v.Kept == nil || v.State >= StateDestroying {
 		return nil
@@ -78,8 +83,8 @@ func (v *KeyVersion) keptIn(c *Class) *Keep {
 	return v.Kept
 }
 
-// UndecidedEvidence returns the evidence of a call on which no person has decided yet, or nil. Ordering the destruction by name counts as a
-// decision.
+// UndecidedEvidence returns why a version is kept, if a client's call caused that and no person has yet decided what to do about it.
+// Otherwise it returns nil. A person who schedules the version's destruction by name has made a decision.
 func (s Schedule) UndecidedEvidence(k *Key, v *KeyVersion) *Keep {
 	if kept := s.Kept(k, v); kept != nil && kept.Cause.ByCall() && v.DestroyAt.IsZero() {
 		return kept

@@ -14,27 +14,30 @@ import (
 //
 // A version whose destruction has begun has the zero Fate.
 type Fate struct {
-	// StopsAt is when a version with a DestroyAt stops decrypting or verifying, and may be in the past. It is the beginning of the
-	// version's waiting period, or the end of its recipient period if that comes first.
+	// StopsAt is when the version stops decrypting or verifying. It is set only together with DestroyAt, and may be in the past. The
+	// version stops when the waiting period before its destruction begins, or when its recipient period ends if that is earlier.
 	StopsAt   Time
 	DestroyAt Time
-	// Kept is also set beside DestroyAt if a person has ordered the destruction of a kept version by name.
+	// Kept is the evidence that the version is still needed, or nil. Kept and DestroyAt are both set if a person has named a kept version
+	// and ordered its destruction.
 	Kept     *Keep
 	WaitsFor Wait
-	// Sequel is set while the version waits for WaitRotation.
+	// Sequel predicts the version's fate after the next rotation. It is set only if WaitsFor is WaitRotation.
 	Sequel Sequel
 
-	retiresAt Time // when its class will schedule the destruction; zero if the destruction has its date already
+	// retiresAt is when the key's class will schedule the version's destruction. It is zero if the destruction already has a date.
+	retiresAt Time
 }
 
-// Sequel predicts what will happen to a version that has not been replaced yet, once a rotation replaces it.
+// Sequel predicts what will happen to a key version after a future rotation replaces it.
 type Sequel struct {
 	WaitsFor Wait
-	// With WaitDate, these are the shortest times from the replacement to Fate.StopsAt and Fate.DestroyAt.
+	// StopsAfter and DestroyedAfter are the minimum times from the rotation until the version stops working (Fate.StopsAt) and until it is
+	// destroyed (Fate.DestroyAt). They are set only if WaitsFor is WaitDate.
 	StopsAfter, DestroyedAfter time.Duration
 }
 
-// Fates returns the fate of each version, in the order of Key.Versions. Every screen takes its dates of destruction from here.
+// Fates returns the fate of each version, in the order of Key.Versions. Every destruction date that is shown to users comes from here.
 func (s Schedule) Fates(k *Key, now Time) []Fate {
 	fates := make([]Fate, len(k.Versions))
 	class := s.state.Classes().Record(k.Class)
@@ -55,7 +58,8 @@ func (s Schedule) Fates(k *Key, now Time) []Fate {
 	return fates
 }
 
-// FatesAfter returns the fates of the versions that a sign-off covers, if it were executed now. The other versions get the zero Fate.
+// FatesAfter previews a sign-off. It returns the fate that each affected version would have if the sign-off were executed now. Versions
+// that the sign-off does not cover get the zero Fate.
 func (s Schedule) FatesAfter(k *Key, c SignOff, now Time) []Fate {
 	x := s.state.scratch(Entry{Command: c, Time: now})
 	covered, _ := s.Covers(k, c)
@@ -73,10 +77,11 @@ func (s Schedule) FatesAfter(k *Key, c SignOff, now Time) []Fate {
 	return fates
 }
 
-// fate returns the fate of one version. step is the version's step towards its destruction, or the zero step if it has none.
+// fate returns the fate of one version. step is the scheduled step that leads towards the version's destruction, or the zero KeyStep if
+// there is none.
 func (s Schedule) fate(k *Key, class *Class, v *KeyVersion, step KeyStep, now Time) Fate {
 	f := Fate{Kept: v.keptIn(class)}
-	due := max(step.Until, now) // an overdue step is about to be taken
+	due := max(step.Until, now) // a step that is overdue will run at any moment
 	switch hasDate := !step.Until.IsZero(); {
 	case step.Kind == DueDestroy && hasDate && !s.willBeHeld(k, v, now):
 		f.StopsAt, f.DestroyAt = k.stopsAt(class, v, due), step.Until
@@ -104,7 +109,8 @@ func (s Schedule) willBeHeld(k *Key, v *KeyVersion, now Time) bool {
 	return cause != ""
 }
 
-// stopsAt returns Fate.StopsAt for a version whose waiting period has begun, or else begins at the given time.
+// stopsAt computes Fate.StopsAt, the time at which a version stops decrypting or verifying. waitBegins is when the waiting period before
+// its destruction is expected to begin. It is ignored if that period has already begun.
 func (k *Key) stopsAt(class *Class, v *KeyVersion, waitBegins Time) Time {
 	if v.State == StateDestroyScheduled {
 		waitBegins = v.ChangedAt
@@ -119,14 +125,15 @@ func (k *Key) stopsAt(class *Class, v *KeyVersion, waitBegins Time) Time {
 	return waitBegins
 }
 
-// retiresAfterLastExpiry reports whether Key.isRetiredByClass will be true for an issuer's version once its last certificate or token has
-// expired.
+// retiresAfterLastExpiry reports whether the class will automatically destroy a version of an issuer's key, after the last certificate or
+// token that the version signed has expired. It predicts the result of Key.isRetiredByClass at that time.
 func (k *Key) retiresAfterLastExpiry(class *Class, v KeyVersion) bool {
 	v.IssuedUntil = cmp.Or(v.IssuedUntil, maxTime)
 	return k.isRetiredByClass(class, &v)
 }
 
-// predictSequel predicts a version's Sequel. It applies the schedule's rules to a copy of the key in which the version has been replaced.
+// predictSequel predicts what will happen to a version after a rotation replaces it. It does so by applying the schedule's rules to a copy
+// of the key in which the next version is already primary.
 func (k *Key) predictSequel(class *Class, v KeyVersion) Sequel {
 	replaced := *k
 	replaced.Primary = v.Version + 1
@@ -143,8 +150,9 @@ func (k *Key) predictSequel(class *Class, v KeyVersion) Sequel {
 	return Sequel{WaitsFor: WaitDate, StopsAfter: stops, DestroyedAfter: stops + class.MinDestroyWait}
 }
 
-// correctByFates makes a key's coming losses agree with its fates. It adds the steps that the class has yet to take. It removes the
-// losses that would come after those steps, and the destructions that will be held.
+// correctByFates corrects coming, the list of future dates on which a key's versions lose a use, so that it agrees with Schedule.Fates. It
+// removes destructions that will be held. It adds the retirements and destructions that the class's auto_destroy has yet to order, and
+// removes any date that would come after a version's retirement.
 func (s Schedule) correctByFates(k *Key, class *Class, coming []Loss, now Time) []Loss {
 	coming = slices.DeleteFunc(coming, func(l Loss) bool {
 		return l.Kind == DueDestroy && s.willBeHeld(k, k.VersionRecord(l.Version), now)
@@ -162,7 +170,7 @@ func (s Schedule) correctByFates(k *Key, class *Class, coming []Loss, now Time) 
 			continue
 		}
 		v := &k.Versions[i]
-		if v.State != StateDestroyScheduled { // a destruction that a restore has interrupted stopped the version already
+		if v.State != StateDestroyScheduled { // in this state, a restore interrupted the destruction and the version is already unusable
 			coming = append(coming, Loss{Key: k.Name, Version: v.Version, Kind: DueRetire, At: f.retiresAt, ByClass: true})
 		}
 		coming = append(coming, Loss{Key: k.Name, Version: v.Version, Kind: DueDestroy, At: f.DestroyAt, ByClass: true})

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// This file has the rules of fate.go for feature levels below 6, and the raise to level 6. Old log entries replay through them.
+// This file has the older forms of the rules in fate.go, which apply below feature level 6, and the migration that runs when a cluster is
+// raised to level 6. The older rules are also needed to replay old log entries.
 //
 //	level 4  has holds, in classes with protect_in_use. It has no sign-offs and no lifetimes.
 //	level 5  has sign-offs and lifetimes, but no kept versions. A call withdraws a sign-off, and the next range signs the version
@@ -13,17 +14,20 @@ import (
 //
 // From level 6 on, a function whose name ends in BelowLevel6 either does nothing or is not called.
 
-// keepsVersions reports whether the cluster follows the rules in fate.go.
+// keepsVersions reports whether the cluster's feature level can mark versions as kept. If so, the rules in fate.go apply.
 func (s *State) keepsVersions() bool { return s.FeatureLevel() >= KeptLevel }
 
-// applyReportBelowLevel6 is applyReport without late reads and doubts. Below level 6, nodes report a failed search as Asked.
+// applyReportBelowLevel6 applies a node's report of calls to a version, as applyReport does from level 6 on. It does not look for reads
+// after the data lifetime, or for doubts about a sign-off. At these levels, nodes report a failed search as a refused call
+// (UsedVersion.Asked).
 func (k *Key) applyReportBelowLevel6(x *execution, used UsedVersion) {
 	k.recordWrite(x, used)
 	k.withdrawIfCalled(x, used)
 	k.holdIfNeeded(x, used.Version, used.By)
 }
 
-// spareBelowLevel6 is keepCancelled at level 5. It protects only an old version, and only until the next sign-off.
+// spareBelowLevel6 protects a version whose destruction a person has cancelled, as keepCancelled does from level 6 on. It acts only at
+// level 5, and its protection is weaker: it applies only to a replaced version, and the next sign-off ends it.
 func (k *Key) spareBelowLevel6(x *execution, n Version, reason string) {
 	switch v, _ := k.Version(n); {
 	case x.state.FeatureLevel() < FinishedLevel:
@@ -35,14 +39,16 @@ func (k *Key) spareBelowLevel6(x *execution, n Version, reason string) {
 	}
 }
 
-// spareCancelledBelowLevel6 stands in for addEvidence when a sign-off is withdrawn.
+// spareCancelledBelowLevel6 marks a version as Spared if its sign-off is withdrawn because a person cancelled its destruction. From level 6
+// on, addEvidence protects the version instead.
 func (v *KeyVersion) spareCancelledBelowLevel6(x *execution, withdrawnFor FateCause) {
 	if !x.state.keepsVersions() && withdrawnFor == BecauseCancelled {
 		v.Spared = true
 	}
 }
 
-// spareHeldBelowLevel6 stands in for addEvidence when a restore repeats a hold.
+// spareHeldBelowLevel6 marks a version as Spared, and withdraws its sign-off, when a restore repeats the hold of its destruction. From
+// level 6 on, addEvidence protects the version instead.
 func (v *KeyVersion) spareHeldBelowLevel6(x *execution, cause FateCause) {
 	if x.state.keepsVersions() {
 		return
@@ -53,8 +59,11 @@ func (v *KeyVersion) spareHeldBelowLevel6(x *execution, cause FateCause) {
 	}
 }
 
-// FirstDisputed returns the first version that a range would newly sign off although the version was seen to be needed. Such a
-// version exists only below KeptLevel, where a range cannot skip it and the proposer must stop before it.
+// FirstDisputed finds the first version that the sign-off of a range must not include, because there is evidence that the version is still
+// needed. Versions that are already signed off are ignored.
+//
+// It finds such a version only below KeptLevel. At those levels Apply cannot skip a version within a range, so the proposer must end the
+// range before that version.
 func (s Schedule) FirstDisputed(k *Key, below Version) (first Skipped, found bool) {
 	if s.state.keepsVersions() {
 		return Skipped{}, false
@@ -68,7 +77,8 @@ func (s Schedule) FirstDisputed(k *Key, below Version) (first Skipped, found boo
 	return Skipped{}, false
 }
 
-// earlierEvidence returns the evidence that a version is needed, as far as a state below KeptLevel records it, or nil.
+// earlierEvidence returns the evidence that a version is still needed, or nil. Below KeptLevel the state has no Keep records, so the
+// evidence is reconstructed from the other fields that those levels store.
 func (s Schedule) earlierEvidence(k *Key, v *KeyVersion) *Keep {
 	record := cmp.Or(v.SignOff, new(SignOffRecord))
 	at := cmp.Or(record.WithdrawnAt, v.ChangedAt)
@@ -81,7 +91,7 @@ func (s Schedule) earlierEvidence(k *Key, v *KeyVersion) *Keep {
 		return &Keep{Cause: cause, At: at}
 	case v.Held != nil:
 		return &Keep{Cause: v.evidenceOfHold(v.Held.Cause, "").Cause, At: at}
-	case v.DestroysConditionally(): // without protect_in_use, a call has not held it
+	case v.DestroysConditionally(): // in a class without protect_in_use, a refused call caused no hold, so look in the ledger
 		if use, _ := s.state.Ledger().Record(k.ID).Version(v.Version); use.LastAsked.After(v.ChangedAt) {
 			return &Keep{Cause: BecauseAsked, At: use.LastAsked}
 		}
@@ -89,8 +99,11 @@ func (s Schedule) earlierEvidence(k *Key, v *KeyVersion) *Keep {
 	return nil
 }
 
-// FindOverrulingSignOff reports whether a standing sign-off has erased an event's evidence from the state, and returns the command that
-// withdraws that sign-off. It ignores a spared version, because the raise to KeptLevel finds such a version by itself.
+// FindOverrulingSignOff helps to prepare the raise to KeptLevel. Below that level, a new sign-off erases the state's evidence that a
+// version is needed, so only the lifecycle log still has that evidence.
+//
+// The method reports whether e is such evidence for a version that is now signed off, and returns the command that withdraws the sign-off.
+// It ignores a version that is marked Spared, because the raise finds that mark by itself.
 func (s *State) FindOverrulingSignOff(e Event) (withdrawal WithdrawSignOff, overruled bool) {
 	evidence := e.evidence()
 	showsNeed := evidence != nil && (evidence.action == actionHold || evidence.cause.isEvidence())
@@ -105,18 +118,20 @@ func (s *State) FindOverrulingSignOff(e Event) (withdrawal WithdrawSignOff, over
 	return WithdrawSignOff{Name: k.Name, Version: e.Version, Reason: NeededBefore}, v.SignedOff() && !v.Spared
 }
 
-// NeededBefore is the reason recorded for each sign-off that is withdrawn as part of the raise to KeptLevel. Search the lifecycle log
-// for this text to find them.
+// NeededBefore is the reason that is logged when the raise to KeptLevel withdraws a sign-off. To find those withdrawals, search the
+// lifecycle log for this text.
 const NeededBefore = "it was seen to be needed before that sign-off"
 
-// by lets a node withdraw the sign-offs that State.FindOverrulingSignOff finds. This gives the node no new power, because its report of a
-// use could withdraw them too.
+// by allows a node to propose WithdrawSignOff on its own authority, but only at the level just below KeptLevel. The node needs this to
+// withdraw the sign-offs that State.FindOverrulingSignOff finds. It gains no new power, because it could also withdraw a sign-off by
+// reporting a use of the version.
 func (c WithdrawSignOff) by(s *State, from NodeID) bool {
 	_, member := s.Node(from)
 	return member && s.FeatureLevel() == KeptLevel-1
 }
 
-// raiseToKeptLevel applies the rules of KeptLevel to what happened before it.
+// raiseToKeptLevel migrates the existing keys when the cluster is raised to KeptLevel. It applies that level's rules to the calls, writes
+// and cancellations that were recorded earlier.
 func (x *execution) raiseToKeptLevel() {
 	var names []KeyName
 	x.state.scanKeys(func(name KeyName, k *Key) bool {
@@ -141,7 +156,8 @@ func (x *execution) raiseToKeptLevel() {
 
 func (k *Key) raiseVersion(x *execution, v KeyVersion) {
 	evidence := x.state.Schedule().earlierEvidence(k, &v)
-	// No rewrap was recorded before this level. A version with a sign-off is assumed to have been rewrapped.
+	// Earlier levels recorded no rewraps, so it is unknown whether the data of a late write has moved to a newer version. If the version is
+	// signed off, assume that the data has moved. Otherwise record the write in the ledger.
 	if !v.WrittenAt.IsZero() && !v.SignedOff() && v.State < StateDestroying {
 		x.state.Ledger().current(k).withVersion(v.Version, func(u *VersionUse) {
 			u.noteWritesAndRewraps(x.state, k, UsedVersion{Version: v.Version, WroteAt: v.WrittenAt})

@@ -2,43 +2,47 @@ package fsm
 
 import "strings"
 
-// This file decides which calls count against a version being finished. fate.go applies the reports of those calls.
+// This file decides which calls suggest that an old key version is still needed, and when a node must report them. fate.go applies those
+// reports to the state.
 
-// Refusal is a call that the caller had the right to make, but that the version's state has refused.
+// Refusal describes a call by an authorised caller that was refused because of the key version's state.
 type Refusal struct {
 	Caller Actor
-	// Searched reports that the call named no version, matched none of the usable versions, and had to leave this version out.
+	// Searched is true if the call named no version, so that the node tried each usable version and none matched. This version was not
+	// tried because of its state, and may be the version that the caller needed.
 	Searched bool
 }
 
-// ReportOf returns a node's report of a refusal, using only the fields that the feature level has. send is true if the node must send
-// the report.
+// ReportOf builds the report with which a node tells the cluster about a refused call. It sets only the fields that exist at the cluster's
+// feature level. send is true if the node must send the report.
 func (s Schedule) ReportOf(r Refusal, k *Key, v *KeyVersion, now Time) (used UsedVersion, send bool) {
 	used = UsedVersion{Key: k.ID, Version: v.Version}
 	switch {
-	case r.Searched && !v.SignedOff(): // the search may have meant any version, or none
+	case r.Searched && !v.SignedOff(): // a failed search is weak evidence: it may have been meant for any version, or for none
 		return used, false
 	case !s.state.keepsVersions():
 		used.Asked = true
 	case r.Searched && !s.waitsOnSignOffAlone(k, v, now):
 		used.Searched = true
 	default:
-		// This includes a search that holds a destruction. As a doubt it would leave the version held and not kept, so that the
-		// job's next range could end the hold.
+		// A failed search also gets here if it will hold a scheduled destruction. It is reported as a refused call, which makes the version
+		// kept. If it were reported as a search, the version would be held but not kept, and a job's next sign-off of a range could end the
+		// hold.
 		used.Asked = true
 		used.By = r.Caller
 	}
 	return used, s.mustReportRefusal(k, v, now)
 }
 
-// waitsOnSignOffAlone reports whether a version's destruction is scheduled, and would be held if its sign-off were withdrawn.
+// waitsOnSignOffAlone reports whether a version's scheduled destruction depends only on its sign-off. Withdrawing the sign-off would then
+// hold the destruction.
 func (s Schedule) waitsOnSignOffAlone(k *Key, v *KeyVersion, now Time) bool {
 	byTime := k.finishByTime(s.state.Classes().Record(k.Class), v, s.writesRecordedSince())
 	return v.State == StateDestroyScheduled && v.DestroyIfFinished && !byTime.Reached(max(now, s.state.now))
 }
 
-// mustReportRefusal reports whether a refusal must be reported now. That is always so if it holds a destruction, withdraws a sign-off or
-// keeps the version. Any other refusal is reported as rarely as uses are.
+// mustReportRefusal reports whether a node must tell the cluster about a refused call now. It must if the report would hold a destruction,
+// withdraw a sign-off or mark the version as kept. Other refusals are reported only once in each LastUseWithin, as successful uses are.
 func (s Schedule) mustReportRefusal(k *Key, v *KeyVersion, now Time) bool {
 	protected := v.State == StateDestroyScheduled && s.state.Protects(k, v)
 	if !protected && s.state.FeatureLevel() < FinishedLevel {
@@ -49,14 +53,15 @@ func (s Schedule) mustReportRefusal(k *Key, v *KeyVersion, now Time) bool {
 	return v.SignedOff() || keeps || (protected && !v.DestroyAt.IsZero()) || !now.Before(use.LastAsked.Add(LastUseWithin))
 }
 
-// lateRead returns the evidence of a read, and whether the read came after the version's data lifetime in the class. A sign-off by
-// name overrules all earlier reads.
+// lateRead reports whether a read at the given time came after the end of the version's data lifetime, and returns the evidence to record
+// if so. A read does not count if a person has since signed off the version by name.
 func (s Schedule) lateRead(class *Class, k *Key, v *KeyVersion, at Time) (evidence Keep, outlives bool) {
 	old := v.Version != k.Primary && !k.ReplacedAt(v.Version).IsZero()
 	if !old || !k.hasLifetime(class, v) || v.State >= StateDestroying || !at.After(v.NamedAt) {
 		return Keep{}, false
 	}
-	// The data may come from a write that was never recorded. Before WritesSince, the use itself may have been a write.
+	// The data that was read may come from a write that the cluster never recorded, so assume the latest time at which such a write was
+	// possible. Nodes reported no writes before WritesSince, so a use before then may itself have been a write.
 	written := max(k.lastWrite(v), s.state.ledger.WritesSince)
 	if lost := s.state.cluster.Unaccounted; !lost.After(at) {
 		written = max(written, lost)
@@ -72,8 +77,8 @@ func (s Schedule) ReadWouldKeep(k *Key, v *KeyVersion, at Time) bool {
 	return outlives && s.state.keepsVersions() && v.keptIn(class) == nil
 }
 
-// usesPastLifetime returns the uses of the versions whose last recorded use shows the class's lifetime to be too short. It skips a version
-// with a standing sign-off, because that sign-off was made while the earlier lifetime covered the use.
+// usesPastLifetime finds the key's versions that were last used after the end of the class's data lifetime, and returns their records of
+// use. It skips a version that is signed off, because the previous lifetime still covered the use when the sign-off was made.
 func (s Schedule) usesPastLifetime(class *Class, k *Key) (all []VersionUse) {
 	if !s.state.keepsVersions() || class.DataLifetime == 0 || len(k.Versions) == 1 {
 		return nil
@@ -88,13 +93,15 @@ func (s Schedule) usesPastLifetime(class *Class, k *Key) (all []VersionUse) {
 	return all
 }
 
-// storesData reports whether data that the key protects needs the same version's secret later. A signature does not. Key agreement is
-// left out too, because an agreement that protects new data cannot be told from one that opens old data.
+// storesData reports whether the key produces data that can later be read only with the secret of the same version. It is false for signing
+// keys, because verifying needs no secret. It is also false for key agreement, because the cluster cannot tell whether an agreement
+// protects new data or opens old data.
 func (k *Key) storesData() bool {
 	return k.Issues == "" && !Signs(k.Algorithm) && !strings.HasPrefix(k.Algorithm, "ecdh-")
 }
 
-// noteWritesAndRewraps records the late writes and the rewraps of a report.
+// noteWritesAndRewraps copies two times from a node's report into the version's record of use: when the version last protected new data
+// after it was replaced, and when one of its ciphertexts was last rewrapped. Schedule.UnmovedWrite compares them.
 func (u *VersionUse) noteWritesAndRewraps(s *State, k *Key, used UsedVersion) {
 	if !s.keepsVersions() || !k.storesData() {
 		return
@@ -106,8 +113,9 @@ func (u *VersionUse) noteWritesAndRewraps(s *State, k *Key, used UsedVersion) {
 	u.LastRewrap = max(u.LastRewrap, min(used.RewrappedAt, s.now))
 }
 
-// UnmovedWrite returns the time of a write that came after the version was first replaced, and that no rewrap has followed, or zero.
-// A job that has rewrapped all the data it knows of cannot have rewrapped the data of that write.
+// UnmovedWrite detects data that a rewrap job has missed. If the version protected new data after it was first replaced, and no rewrap has
+// happened since, it returns the time of that write. Otherwise it returns zero. Even a job that has rewrapped all the data that it knows of
+// cannot have rewrapped the data of that write.
 func (s Schedule) UnmovedWrite(k *Key, v *KeyVersion) Time {
 	use, _ := s.state.Ledger().Record(k.ID).Version(v.Version)
 	if use.LastRewrap.After(use.LateWrite) || !use.LateWrite.After(v.NamedAt) || v.State >= StateDestroying {

@@ -2,10 +2,11 @@ package fsm
 
 import "time"
 
-// lostEvidence is a withdrawn sign-off, a hold or a keep in the log of a lost epoch. It is parsed from the event's text, which has
-// the cause at every feature level. It is never encoded.
+// lostEvidence is a sign that a key version is still needed, which was logged after the backup was taken and which a restore must repeat.
+// It stands for one event: a sign-off was withdrawn, a destruction was held, or a version was marked as kept. It is parsed from the event's
+// text, because the text includes the cause at every feature level. It is never encoded.
 type lostEvidence struct {
-	action  Action // of the event
+	action  Action // says which of the three kinds of event was parsed
 	name    KeyName
 	version Version
 	cause   FateCause
@@ -15,8 +16,8 @@ type lostEvidence struct {
 
 func (lostEvidence) apply(*execution) error { return invalid("only a restore repeats evidence") }
 
-// replay applies the evidence to the restored state. It does not require the sign-off or the destruction that the evidence
-// contradicted, because they may be newer than the backup.
+// replay applies the evidence to the restored state. The original event may have withdrawn a sign-off or held a destruction that is itself
+// newer than the backup. The evidence is therefore applied even if the restored version has neither.
 func (c lostEvidence) replay(r *restore) Taken {
 	found := r.livingKey(c.name)
 	if found.lacks(c.version) || found.VersionRecord(c.version).State >= StateDestroying || r.state.FeatureLevel() < FinishedLevel {

@@ -5,17 +5,19 @@ import (
 	"strings"
 )
 
-// Statement is the reason to believe that no data needs a version any more. The API shows the values.
+// Statement is the reason why a key version counts as finished, which means that no data needs the version any more. The values appear in
+// the API.
 type Statement string
 
-// The statements.
+// The reasons for which a version can be finished.
 const (
 	BySignOff      Statement = "sign-off"
 	ByDataLifetime Statement = "data-lifetime"
-	ByExpiry       Statement = "expiry" // of the last token or certificate of an issuer's version
+	ByExpiry       Statement = "expiry" // the last token or certificate that the version issued has expired
 )
 
-// Finish says from when no data needs a version, and by which statement. The zero value means that no statement applies.
+// Finish says when a key version becomes finished, which means that no data needs it any more, and for what reason. The zero value means
+// that nothing finishes the version.
 type Finish struct {
 	By Statement
 	At Time
@@ -24,7 +26,8 @@ type Finish struct {
 // Reached reports whether the version is finished at the given time.
 func (f Finish) Reached(now Time) bool { return f.By != "" && !f.At.After(now) }
 
-// Finish returns when a version is finished, if nobody intervenes. Idleness plays no part in it.
+// Finish returns when and why a version becomes finished, if nobody intervenes. A version never becomes finished merely because it is
+// unused.
 func (s Schedule) Finish(k *Key, v *KeyVersion) Finish {
 	return s.finishIn(s.state.Classes().Record(k.Class), k, v)
 }
@@ -37,7 +40,7 @@ func (s Schedule) writesRecordedSince() Time {
 	return max(s.state.ledger.WritesSince, s.state.cluster.Unaccounted)
 }
 
-// finish is Schedule.Finish for a cluster that has recorded all writes since the given time.
+// finish implements Schedule.Finish. recordedSince is the time since which the cluster has recorded every write.
 func (k *Key) finish(class *Class, v *KeyVersion, recordedSince Time) Finish {
 	if v.Version >= k.Primary || v.State >= StateDestroying || v.keptIn(class) != nil {
 		return Finish{}
@@ -49,7 +52,8 @@ func (k *Key) finish(class *Class, v *KeyVersion, recordedSince Time) Finish {
 	return f
 }
 
-// finishByTime returns when an old version that is not kept is finished without a sign-off.
+// finishByTime returns when the passing of time alone finishes a version: either everything that it issued expires, or its data lifetime
+// ends. It ignores sign-offs, and assumes that the version has been replaced and is not kept.
 func (k *Key) finishByTime(class *Class, v *KeyVersion, recordedSince Time) (f Finish) {
 	switch {
 	case v.Spared:
@@ -61,13 +65,13 @@ func (k *Key) finishByTime(class *Class, v *KeyVersion, recordedSince Time) (f F
 	return f
 }
 
-// hasLifetime reports whether the data lifetime of a class, which may be nil, applies to a version.
+// hasLifetime reports whether the class has a data lifetime that applies to the version. The class may be nil.
 func (k *Key) hasLifetime(class *Class, v *KeyVersion) bool {
 	return class != nil && class.DataLifetime != 0 && k.ShowsWrites(v)
 }
 
-// ShowsWrites reports whether the cluster sees every write with a version, because data cannot be protected with it outside the
-// cluster.
+// ShowsWrites reports whether the cluster sees every write, that is, every use of the version to protect new data. It is false if data can
+// be protected outside the cluster, for example with a public key or an exported copy.
 func (k *Key) ShowsWrites(v *KeyVersion) bool {
 	a := k.Algorithm
 	publicEncryption := strings.HasSuffix(a, "-oaep") || strings.HasPrefix(a, "ml-kem-") || strings.HasPrefix(a, "ecdh-")
@@ -75,12 +79,14 @@ func (k *Key) ShowsWrites(v *KeyVersion) bool {
 	return k.Kind().DataLifetime && !publicEncryption && !exported && !v.Imported && v.State != StatePreActive
 }
 
-// lastWrite returns the later of a version's replacement and its last reported write.
+// lastWrite returns the time from which a version's data lifetime counts. That is when the version was replaced, or when it was last
+// reported to protect new data if that is later.
 func (k *Key) lastWrite(v *KeyVersion) Time {
 	return max(v.ActivatedAt, v.WrittenAt, k.ReplacedAt(v.Version))
 }
 
-// ReplacedAt returns when the next version was activated, or zero. The version may have become the primary one again since.
+// ReplacedAt returns when version n was first replaced, which is when a later version was activated. It returns zero if that has not
+// happened. Version n may have become the primary version again since then.
 func (k *Key) ReplacedAt(n Version) Time {
 	for i := int(n); i < len(k.Versions); i++ {
 		if replaced := k.Versions[i].ActivatedAt; !replaced.IsZero() {
@@ -90,8 +96,10 @@ func (k *Key) ReplacedAt(n Version) Time {
 	return 0
 }
 
-// makePrimary changes the key's primary version. The caller stores the key. An ordinary rotation stores no date of replacement,
-// because the next version's activation has that date, and a key without further fields takes less memory.
+// makePrimary changes the key's primary version. The caller must store the key.
+//
+// The former primary version records the time of the change in WrittenAt, except in an ordinary rotation. There the new version's
+// ActivatedAt holds the same time, and leaving the field unset saves memory.
 func (k *Key) makePrimary(x *execution, next Version) {
 	was := k.VersionRecord(k.Primary)
 	k.Primary = next

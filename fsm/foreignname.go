@@ -7,16 +7,18 @@ import (
 	"unicode/utf8"
 )
 
-// This file has the rules for the names that providers and external CAs give to people, programs and groups. Feature level 1 accepts
-// only plain names. Level 2 takes a name as it was issued, byte for byte.
+// This file has the rules for the names that identity providers and external CAs give to people, programs and groups. Feature level 1
+// accepts only plain names, which are short and use few special characters (see isPlainName). From level 2 on, a name is accepted exactly
+// as it was issued.
 
-// MaxForeignName is the limit of a subject in OpenID Connect Core §2, in bytes. It also applies to names and groups.
+// MaxForeignName is the maximum length of a subject, a name or a group that a provider issues, in bytes. The value is the limit that OpenID
+// Connect Core §2 sets for a subject.
 const MaxForeignName = 255
 
-// namesakeRoom is the number of bytes that a suffix such as the ~2 of NAME~2 may add to a name.
+// namesakeRoom is the number of bytes reserved for a suffix that distinguishes people who have the same name, such as the ~2 in NAME~2.
 const namesakeRoom = 8
 
-// IsForeignName accepts the name of a person, a program or a group of a provider, as grants write it.
+// IsForeignName reports whether a grant can use s as the name of a provider's person, program or group.
 func IsForeignName(s string) bool {
 	return isPlainName(s) || validIssuedName(s, MaxForeignName+namesakeRoom) == nil
 }
@@ -31,12 +33,13 @@ func needsQuotes(r rune) bool {
 	return r > '~' || !isAlphanumeric(byte(r)) && !strings.ContainsRune("._-@:+~/|", r)
 }
 
-// validIssuedName refuses only a name that could be confused with another name, or that could not be written in a grant.
+// validIssuedName validates a name that a provider or an external CA has issued. It is lenient: it refuses a name only if the name could be
+// confused with another name, or could not be written in a grant.
 func validIssuedName(s string, limit int) error {
 	switch {
 	case s == "":
 		return invalid("it is empty")
-	case trimName(s) != s: // names that people type are trimmed
+	case trimName(s) != s: // typed names are trimmed, so nobody could type this name
 		return invalid("it begins or ends with white space")
 	case strings.ContainsRune(s, utf8.RuneError): // decoders put U+FFFD in the place of any malformed character
 		return invalid("it has a malformed character")
@@ -44,7 +47,7 @@ func validIssuedName(s string, limit int) error {
 	return validText("it", s, limit)
 }
 
-// ValidGroupName returns an error if a session cannot have this group of a provider at the cluster's feature level.
+// ValidGroupName returns an error if the name of a provider's group cannot be stored in a session at the cluster's feature level.
 func (f Foreign) ValidGroupName(name string) error {
 	if isPlainName(name) {
 		return nil
@@ -63,8 +66,8 @@ func (f Foreign) validLoginName(name string) error {
 	return cmp.Or(validIssuedName(name, MaxForeignName), f.state.checkIssuedNamesLevel("it"))
 }
 
-// checkIssuedNamesLevel returns an error at feature level 1, which accepts only plain names. The error has the code that a release of
-// that level gives for such a name.
+// checkIssuedNamesLevel refuses a name that is not plain while the cluster is at feature level 1. Call it only for such names. The error
+// has the same code that releases of level 1 return for these names.
 func (s *State) checkIssuedNamesLevel(what string) error {
 	if r := s.Requires(ForeignNamesLevel, what+" is long or has characters other than letters, digits and ._-@:+/|, which"); r.Code != CodeOK {
 		return invalid("%s", r.Message)
@@ -72,14 +75,16 @@ func (s *State) checkIssuedNamesLevel(what string) error {
 	return nil
 }
 
-// hasPlainName reports whether feature level 1 accepts the part after the authority.
+// hasPlainName reports whether feature level 1 accepts the name in an identity of the form AUTHORITY/NAME. It is true for an identity
+// without a slash.
 func (w Who) hasPlainName() bool {
 	_, name, hasAuthority := strings.Cut(string(w), "/")
 	return !hasAuthority || isPlainName(name)
 }
 
-// checkNamesLevel refuses names that the feature level does not accept. Call it right after each stateless check of names, so that old
-// entries are refused at the same point as before. A restore is exempt, because it repeats restrictions of any level.
+// checkNamesLevel refuses names that the cluster's feature level does not accept yet. Call it right after validating the syntax of the
+// names, so that an old log entry is refused by the same step as when it was first applied. The check is skipped during a restore, which
+// must repeat restrictions from any feature level.
 func (x *execution) checkNamesLevel(names ...Who) error {
 	for _, w := range names {
 		if !w.hasPlainName() && !x.alone {
@@ -89,7 +94,7 @@ func (x *execution) checkNamesLevel(names ...Who) error {
 	return nil
 }
 
-// checkUsersLevel is checkNamesLevel for the label users.
+// checkUsersLevel runs checkNamesLevel on every identity that the label "users" lists.
 func (x *execution) checkUsersLevel(labels ...Label) error {
 	for _, user := range (Key{Labels: labels}).Users() {
 		if err := x.checkNamesLevel(Who(user)); err != nil {
@@ -99,7 +104,8 @@ func (x *execution) checkUsersLevel(labels ...Label) error {
 	return nil
 }
 
-// Quoted returns a name as one word of a shell command or of an event's detail. A plain name is unchanged.
+// Quoted adds single quotes to a name where needed, so that it forms one word in a shell command or in an event's detail. A plain name is
+// returned unchanged.
 func Quoted[S ~string](name S) string {
 	if !strings.ContainsFunc(string(name), needsQuotes) {
 		return string(name)
@@ -116,8 +122,8 @@ func quotedList[S ~string](names []S) string {
 	return joined(all)
 }
 
-// LowerAddress returns a mail address as it is spelled in a name. Only ASCII is lowered, because İ and the Kelvin sign would
-// otherwise become the i and k of another address.
+// LowerAddress converts a mail address to lower case, for use in an identity's name. It changes only ASCII letters. Unicode's rules would
+// turn İ into i and the Kelvin sign into k, and so could produce another person's address.
 func LowerAddress(address string) string {
 	lower := []byte(address)
 	for i, b := range lower {
@@ -131,11 +137,11 @@ func LowerAddress(address string) string {
 // foldRune maps all cases of a letter to the same rune. Unlike strings.EqualFold, it also folds the Turkish İ and ı.
 func foldRune(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }
 
-// foldName returns the case-insensitive form of a name, under which restrictions look it up.
+// foldName returns the case-insensitive form of a name. Restrictions are looked up by this form, so that they apply in any letter case.
 func foldName(name Who) string { return strings.Map(foldRune, string(name)) }
 
-// sameFolded reports whether two names are equal, ignoring case. It does not allocate, because each call of a session runs it for
-// every denial.
+// sameFolded reports whether two names are equal, ignoring case. It avoids allocating because it runs often: every request of a session
+// compares the caller's name with each denied name.
 func sameFolded(a, b string) bool {
 	for _, r := range a {
 		other, size := utf8.DecodeRuneInString(b)

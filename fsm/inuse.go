@@ -8,15 +8,18 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
-// A class with ProtectInUse keeps a version that is in use from being destroyed. One function, State.whyInUse, decides whether a version
-// is in use. It is asked when the destruction is ordered, when a node reports on the version, and on the date. The protection needs
-// no check of the feature level, because no class has the setting below level 4. State.whyInUse checks the level only to word its
-// reason: events carry that text, so old entries must replay with the old wording.
+// This file implements Class.ProtectInUse, which prevents the destruction of a key version that is still in use. State.whyInUse alone
+// decides whether a version is in use. It is called when a destruction is ordered, when a node reports calls to the version, and when the
+// destruction is due.
+//
+// The protection needs no check of the feature level, because no class can have the setting below level 4. State.whyInUse checks the level
+// only to choose the wording of its reason. Events contain that text, so old log entries must replay with the old wording.
 
-// HeldDestruction is a destruction that has lost its date, because the version is in use or the order's condition no longer holds.
+// HeldDestruction records that a version's scheduled destruction was stopped, and no longer has a date. That happens if the version is in
+// use, or if the destruction was ordered on a condition that is no longer true.
 type HeldDestruction struct {
 	Cause FateCause `cbor:"1,keyasint,omitempty"`
-	// Wait is the waiting period that was ordered. It starts again if the version is reported as compromised.
+	// Wait is the length of the destruction's original waiting period. If the version is reported as compromised, the period starts again.
 	Wait time.Duration `cbor:"2,keyasint,omitempty"`
 }
 
@@ -26,8 +29,8 @@ func (s *State) Protects(k *Key, v *KeyVersion) bool {
 	return class != nil && class.ProtectInUse != 0 && v.State < StateDestroying && v.CompromisedAt.IsZero() && !v.InUseOverridden
 }
 
-// whyInUse returns why a destruction that is ordered at the given time needs an override, as a cause and as a clause for messages. Both
-// are empty if no override is needed.
+// whyInUse returns why a version counts as in use, so that destroying it needs an override. ordered is the time at which the destruction is
+// ordered. The reason is returned twice: as a value to store, and in words for messages. Both are empty if no override is needed.
 func (s *State) whyInUse(k *Key, v *KeyVersion, ordered Time) (FateCause, string) {
 	if !s.Protects(k, v) {
 		return "", ""
@@ -50,8 +53,9 @@ func (s *State) whyInUse(k *Key, v *KeyVersion, ordered Time) (FateCause, string
 	return "", ""
 }
 
-// usesRecordedSince returns the time from which the ledger has all uses of a class's keys. A node normally reports within seconds, but a
-// node that decrypted without a quorum and was then removed has never reported those uses.
+// usesRecordedSince returns the time since which the ledger is known to have every use of a class's keys. Nodes normally report uses within
+// seconds. If the class allows decryption without a quorum, however, a node may have been removed before it could report. The record is
+// then complete only since the last removal of a node.
 func (s *State) usesRecordedSince(class *Class) Time {
 	if former := s.cluster.Former; class.DecryptWithoutQuorum != 0 && len(former) > 0 {
 		return max(s.ledger.Since, former[len(former)-1].LeftAt)
@@ -59,8 +63,8 @@ func (s *State) usesRecordedSince(class *Class) Time {
 	return s.ledger.Since
 }
 
-// NeedsOverride returns the refusal to destroy a version (0: the whole key) that is in use, or nil. It also answers for an active version,
-// so that a caller can ask before it stops the key.
+// NeedsOverride returns an error if a version is in use, so that destroying it needs an override. Version 0 means every version of the key.
+// It also works for a version that is still active, so a caller can check before it deactivates the key.
 func (s *State) NeedsOverride(k *Key, version Version, now Time) error {
 	target := suggest.Args("%s", k.Name)
 	if version != 0 {
@@ -76,13 +80,14 @@ func (s *State) NeedsOverride(k *Key, version Version, now Time) error {
 	return nil
 }
 
-// DependsOnUses returns the key whose latest uses decide the command, or nil. The proposer should have the nodes report them first.
+// DependsOnUses returns the key that a command is about, if recent uses of that key can change the command's outcome. Otherwise it returns
+// nil. The proposer should have all nodes report their uses of that key before it proposes the command.
 func (s *State) DependsOnUses(c Command) *Key {
 	var (
 		k       *Key
 		version Version
 	)
-	if signOff, is := c.(SignOff); is { // an earlier use that is reported late must not withdraw the sign-off
+	if signOff, is := c.(SignOff); is { // otherwise the late report of an earlier use could withdraw the new sign-off
 		return s.KeyRecord(signOff.Name)
 	}
 	if order, is := c.(ChangeKey); is && (order.IfFinished || order.UnlessKept) {
@@ -104,8 +109,8 @@ func (s *State) DependsOnUses(c Command) *Key {
 	return k
 }
 
-// checkInUse refuses to destroy a version that is in use, unless the command has a valid override. A restore may repeat any
-// destruction, because the repeated destruction gets no date, and the next order is checked.
+// checkInUse refuses to destroy a version that is in use, unless the command has a valid override. The check is skipped during a restore.
+// That is safe because a destruction that a restore repeats gets no date, and the command that later gives it a date is checked.
 func (c ChangeKey) checkInUse(x *execution, k *Key) error {
 	switch {
 	case c.OverrideInUse && c.Action != ActionDestroy:
@@ -118,12 +123,12 @@ func (c ChangeKey) checkInUse(x *execution, k *Key) error {
 	return x.state.NeedsOverride(k, c.Version, x.state.now)
 }
 
-// settleWait applies the command to the conditions and the hold of a version's destruction, and returns the text to add to the
-// event's detail.
+// settleWait updates a version's scheduled destruction for a ChangeKey command. Destroying begins the waiting period, cancelling ends it,
+// and reporting a compromise may resume a held destruction. It returns the text to add to the event's detail.
 func (c ChangeKey) settleWait(x *execution, k *Key, v *KeyVersion) (detail string) {
 	switch {
 	case c.Action == ActionDestroy:
-		detail = c.conditionDetail(x, k, v) // before the override hides that the version is in use
+		detail = c.conditionDetail(x, k, v) // must come first: once beginWait records an override, the version no longer counts as in use
 		v.beginWait(c)
 	case c.Action == ActionCancelDestroy:
 		v.endWait()
@@ -135,7 +140,8 @@ func (c ChangeKey) settleWait(x *execution, k *Key, v *KeyVersion) (detail strin
 	return detail
 }
 
-// conditionDetail returns the part of an event's detail that says what has finished the version, or which use the command overrides.
+// conditionDetail returns text for the event's detail. For a command that overrides the protection of a version in use, the text says why
+// the version was in use. For a command with IfFinished, it says why the version is finished.
 func (c ChangeKey) conditionDetail(x *execution, k *Key, v *KeyVersion) string {
 	switch {
 	case c.OverrideInUse:
@@ -149,8 +155,8 @@ func (c ChangeKey) conditionDetail(x *execution, k *Key, v *KeyVersion) string {
 	return ""
 }
 
-// DestroysConditionally reports whether a job or a class has scheduled the version's destruction. From KeptLevel on, any call by a
-// caller with the right holds such a destruction, whether or not the class protects versions in use.
+// DestroysConditionally reports whether a job or a class, and not a person, has scheduled the version's destruction. From KeptLevel on, any
+// call to the version by an authorised caller holds such a destruction, even in a class without protect_in_use.
 func (v *KeyVersion) DestroysConditionally() bool {
 	return v.State == StateDestroyScheduled && (v.DestroyIfFinished || v.DestroyUnlessKept)
 }

@@ -8,14 +8,14 @@ import (
 
 const actionStopIssuing Action = "key.stop-issuing"
 
-// StopIssuing bars all certificates that a CA has, because the certificate under which it issued is revoked. The mark is on the
-// certificates, so no change of the primary version can put the CA back into service.
+// StopIssuing stops a CA from issuing, because the certificate under which it issued has been revoked. It marks every certificate chain of
+// the CA as Barred, so changing the primary version cannot put the CA back into service.
 //
-// The command is never proposed. The event of a stop carries it for a restore to repeat, because a restored state may have another
-// issuing version.
+// This command is never proposed. It is stored in the event that logs the stop, so that a restore can repeat it. The restore could not work
+// out the stop by itself, because a different version may be issuing in the restored state.
 type StopIssuing struct {
 	Key     KeyName `cbor:"1,keyasint,omitempty"`
-	Revoked string  `cbor:"2,keyasint,omitempty"` // see Issued.ID
+	Revoked string  `cbor:"2,keyasint,omitempty"` // the Issued.ID of the revoked certificate
 }
 
 func (c StopIssuing) key() KeyName { return c.Key }
@@ -49,7 +49,8 @@ func (c StopIssuing) stop(x *execution) {
 	x.emitWith(c, Event{Subject: keySubject(c.Key), SubjectID: string(x.state.KeyRecord(c.Key).ID), Detail: "revoked=" + c.Revoked})
 }
 
-// stopRevokedCAs stops each CA whose issuing chain has a certificate for which both endsCA and the filter are true.
+// stopRevokedCAs stops every CA that issues under a revoked certificate, as endsCA defines it. Only certificates for which concerned
+// returns true are considered.
 func (x *execution) stopRevokedCAs(concerned func(*Issued) bool) {
 	issuers := x.state.Issuers()
 	for _, one := range issuers.All() {
@@ -64,8 +65,8 @@ func (x *execution) stopRevokedCAs(concerned func(*Issued) bool) {
 	}
 }
 
-// stopCAsUnder stops the CAs that issue under a CA certificate which has just been revoked. It does nothing during a restore, which
-// replays each stop from the stop's own event.
+// stopCAsUnder stops the CAs that issue under a CA certificate that has just been revoked. It does nothing during a restore, because each
+// stop has its own event, which the restore replays.
 func (x *execution) stopCAsUnder(revoked *Issued) {
 	if x.alone || revoked.Cause == causeSuperseded {
 		return
@@ -73,17 +74,20 @@ func (x *execution) stopCAsUnder(revoked *Issued) {
 	x.stopRevokedCAs(func(above *Issued) bool { return above.Key == revoked.Key && above.Subject == revoked.Subject })
 }
 
-// stopCAsAtRaise stops the CAs that were revoked below GenerationsLevel, and have not issued under another certificate since.
+// stopCAsAtRaise runs when the cluster is raised to GenerationsLevel. It stops each CA whose certificate was revoked before the raise,
+// unless the CA has since moved to another certificate.
 func (x *execution) stopCAsAtRaise() {
 	x.stopRevokedCAs(func(*Issued) bool { return true })
 }
 
-// endsCA reports whether a CA certificate, or another certificate for the same key, is revoked for any cause except being superseded.
+// endsCA reports whether the CAs that issue under the certificate c must stop. They must if c, or another certificate for the same key, has
+// been revoked. A revocation with the cause "superseded" does not count.
 func (is Issuers) endsCA(c *Issued) bool {
 	return (c.Revoked() && c.Cause != causeSuperseded) || is.Banned(c, "") != nil
 }
 
-// MayIssue returns an error if the chain is barred, or if Stands finds a revoked certificate in it.
+// MayIssue returns an error if the CA must not issue under this chain: either the chain contains a revoked certificate (see Stands), or
+// StopIssuing has barred it.
 func (c Chain) MayIssue(s *State) error {
 	if err := c.Stands(s); err != nil || !c.Barred {
 		return err
@@ -92,9 +96,9 @@ func (c Chain) MayIssue(s *State) error {
 		"(conclave help ca-revoked)", c.Version)
 }
 
-// checkAfterStop refuses a chain that would put a revoked CA back into service without a new signature by a parent.
-// Replicas cannot tell when an external CA signed a certificate, so they refuse only the external certificates that they already
-// know.
+// checkAfterStop checks a new certificate chain for a CA that was stopped. Only a certificate that a parent CA signed after the stop may
+// put the CA back into service. Replicas cannot tell when an external CA signed a certificate, so they treat an external certificate as old
+// only if they already know it.
 func (is Issuers) checkAfterStop(i *Issuer, next Chain) error {
 	if i.StoppedAt == 0 {
 		return nil
@@ -111,9 +115,10 @@ func (is Issuers) checkAfterStop(i *Issuer, next Chain) error {
 	return is.MayCertify(i.Key, next.Version, is.ParentOf(next))
 }
 
-// MayCertify refuses a version of a stopped CA that another parent had certified before the stop. What the version issues would also
-// verify under that older certificate, so any parent could put the CA back into service under the other parent. An empty parent means
-// an external CA.
+// MayCertify returns an error if parent must not certify version v of a stopped CA. An empty parent means an external CA.
+//
+// The version is refused if a different parent certified it before the stop. Anything that the version issues would also verify under that
+// older certificate. Without this check, any parent could therefore put the CA back into service under the former parent.
 func (is Issuers) MayCertify(name KeyName, v Version, parent KeyName) error {
 	i := is.Of(name)
 	if i.StoppedAt == 0 {
@@ -132,7 +137,8 @@ func (is Issuers) MayCertify(name KeyName, v Version, parent KeyName) error {
 	return nil
 }
 
-// MayBecomeRoot refuses a stopped intermediate CA. Only a parent's signature may put such a CA back into service, and not its own.
+// MayBecomeRoot returns an error if an intermediate CA that was stopped tries to sign its own certificate. Only a parent's signature may
+// put such a CA back into service.
 func (is Issuers) MayBecomeRoot(name KeyName) error {
 	if c, _ := is.Signing(name); c.Barred && len(c.Certificates) > 1 {
 		return refuse(CodeState, "%s was revoked, so it needs a parent's certificate, and cannot sign its own "+

@@ -5,14 +5,16 @@ import (
 	"time"
 )
 
-// A version that is certified by hand is active already, because it may have signed a certificate request. To publish its CRL before
-// it issues, it hands the role of primary version back to the version that issues now. From then on it is a published successor, as
-// in rollover.go.
+// This file lets a new version of a CA's key publish its CRL for a while before it starts to issue, when the version is certified by hand.
+//
+// Such a version is already active, because it may have had to sign a certificate request. For the wait, the version that has been issuing
+// is made the primary version again. The new version is then a published successor, like those in rollover.go.
 
-// waitsToIssue reports whether a version was certified by hand, and only publishes its CRL so far.
+// waitsToIssue reports whether a CA's version was certified by hand and is still waiting to issue. During the wait it only publishes its
+// CRL.
 func (v *KeyVersion) waitsToIssue() bool { return v.Dates != nil && !v.Dates.IssuesAt.IsZero() }
 
-// plannedSwitch returns the date on which a version takes over automatically, or zero.
+// plannedSwitch returns the date on which a version will automatically become the primary version, or zero if there is no such date.
 func (v *KeyVersion) plannedSwitch() Time {
 	switch {
 	case v.Dates == nil:
@@ -25,7 +27,7 @@ func (v *KeyVersion) plannedSwitch() Time {
 	return 0
 }
 
-// SwitchAt returns when a certified version of a CA starts to issue, or zero if it does not wait for that.
+// SwitchAt returns when a certified version of a CA will start to issue. It returns zero if the version is not waiting to issue.
 func (k *Key) SwitchAt(n Version) Time {
 	if v := k.VersionRecord(n); v != nil && v.PublishFor != 0 {
 		return v.plannedSwitch()
@@ -33,8 +35,8 @@ func (k *Key) SwitchAt(n Version) Time {
 	return 0
 }
 
-// NextChain returns the chain under which a CA will issue next. That is the chain of a version which was certified by hand and waits to
-// issue, or else the result of Signing.
+// NextChain returns the certificate chain under which a CA will issue next. If a version was certified by hand and is waiting to issue,
+// that is its chain. Otherwise it is the current chain, as Signing returns it.
 func (is Issuers) NextChain(name KeyName) (Chain, bool) {
 	k := is.state.KeyRecord(name)
 	signing, certified := is.Signing(name)
@@ -46,8 +48,9 @@ func (is Issuers) NextChain(name KeyName) (Chain, bool) {
 	return signing, certified
 }
 
-// checkPublication checks SetIssuer.PublishFor, and returns the version that issues during the wait. It returns 0, for no wait, if no
-// version can issue, because a wait would then only prolong an outage.
+// checkPublication validates SetIssuer.PublishFor, the time for which a new version publishes its CRL before it issues. It returns the
+// version that keeps issuing in the meantime. If no version can issue now, it returns 0 and the new version does not wait, because waiting
+// would only prolong the outage.
 func (c SetIssuer) checkPublication(x *execution, k *Key) (Version, error) {
 	if c.PublishFor == 0 {
 		return 0, nil
@@ -76,7 +79,7 @@ func (c SetIssuer) checkPublication(x *execution, k *Key) (Version, error) {
 	return present.Version, nil
 }
 
-// ValidPublication accepts the time for which a CA's next version publishes its CRL before it issues.
+// ValidPublication returns an error unless d is a valid time for a CA's next version to publish its CRL before it issues.
 func ValidPublication(d time.Duration) error {
 	if d < time.Second || d > MaxPeriod || d%time.Millisecond != 0 {
 		return invalid("the time of publication is %s: it must be whole milliseconds between a second and 100 years", d)
@@ -84,7 +87,8 @@ func ValidPublication(d time.Duration) error {
 	return nil
 }
 
-// publishFirst makes the version issuing the primary version, and schedules the version next to take over after the wait.
+// publishFirst delays a CA's switch to a new version, so that the new version can publish its CRL first. The parameter issuing names the
+// version that is primary during the wait, and next names the version that takes over afterwards.
 func (k Key) publishFirst(x *execution, issuing, next Version, wait time.Duration) {
 	if k.Primary != issuing {
 		k.makePrimary(x, issuing)
@@ -99,8 +103,9 @@ func (k Key) publishFirst(x *execution, issuing, next Version, wait time.Duratio
 	k.putVersion(x, v)
 }
 
-// replanSwitchesAfterRevocation updates the planned switches after a CA certificate is revoked. A waiting version that may no longer issue
-// loses its date. A waiting version that may issue replaces a revoked version at once.
+// replanSwitchesAfterRevocation reconsiders every version that is waiting to issue, after a CA certificate has been revoked. If the waiting
+// version's own chain may no longer issue, its switch is cancelled. If only the current chain may no longer issue, the switch becomes due
+// at once.
 func (x *execution) replanSwitchesAfterRevocation() {
 	issuers := x.state.Issuers()
 	for _, one := range issuers.All() {
@@ -126,7 +131,7 @@ func (v KeyVersion) withoutIssuingWait() KeyVersion {
 	return v
 }
 
-// takeOver ends the wait of a version that was certified by hand.
+// takeOver makes a CA's version start issuing when its time of publication is over. It is for a version that was certified by hand.
 func (k Key) takeOver(x *execution, d Due) {
 	if d.Version > k.Primary {
 		k.makePrimary(x, d.Version)

@@ -6,43 +6,48 @@ import (
 	"strings"
 )
 
-// KeyKind is a row of the table of kinds: what a key is, and all that this allows. The zero value of every column allows
-// nothing, so a new kind gets only what its row lists. A key's algorithm, class and state, and the caller's rights, narrow it further.
-// Callers must not modify a row.
+// KeyKind describes one kind of key, such as a wallet or an X.509 CA, and everything that keys of that kind may do. Each kind is a row of
+// the table keyKinds, and callers must not modify a row.
+//
+// The zero value of every field allows nothing, so a new kind gets only what its row lists. A key's algorithm, class and state, and the
+// caller's rights, may restrict a key further.
 type KeyKind struct {
-	Name  string // in the API, in listings and in the files that export writes
-	Noun  string // completes "the key is …"
+	Name  string // identifies the kind in the API, in listings and in the files that conclave export writes
+	Noun  string // describes the kind in messages, after the words "the key is"
 	Marks Marks
 
-	// Uses are the operations that such a key can serve.
+	// Uses lists the operations that keys of this kind can perform.
 	Uses []Action
-	// Commands are the changes that exist only for such keys.
+	// Commands lists the commands that are specific to this kind of key.
 	Commands []Action
-	// Protocols are the protocols whose clients can see such keys. Conclave's own API shows every key.
+	// Protocols is the set of protocols whose clients can see keys of this kind. Conclave's own API shows every key.
 	Protocols Protocol
 
 	Rotation KeyRotation
-	// NotRotated says why Rotation is less than RotatesByTime.
+	// NotRotated explains to users why keys of this kind do not rotate on a schedule. It is empty if Rotation is RotatesByTime.
 	NotRotated string
 	// ClassPeriods is true if the originator and recipient periods of the key's class apply to its versions.
 	ClassPeriods bool
-	// DataLifetime is true if the data lifetime of the key's class finishes its versions.
+	// DataLifetime is true if a version counts as finished (no longer needed) once the data lifetime of the key's class has passed.
 	DataLifetime bool
 	// PublishesAhead is true if relying parties can fetch a pre-active version's public key. See Key.RollsOver.
 	PublishesAhead bool
-	// AutoDestroy is true if the key's class can destroy its finished versions.
+	// AutoDestroy is true if the key's class can automatically destroy versions that no data needs any more.
 	AutoDestroy bool
 
-	// Described is true if conclave export lists such keys.
+	// Described is true if the command "conclave export" lists keys of this kind.
 	Described bool
-	// Applied is true if conclave apply can create such a key from its description. If not, CreatedBy says what is needed instead.
+	// Applied is true if the command "conclave apply" can create a key of this kind from a file. If it is false, CreatedBy tells the user
+	// what to do instead.
 	Applied   bool
 	CreatedBy string
-	// Migrates is true if a key with another algorithm can succeed such a key. If not, NoSuccessor may say why.
+	// Migrates is true if a key of this kind can be given a successor that uses another algorithm. If it is false, NoSuccessor may tell the
+	// user why.
 	Migrates    bool
 	NoSuccessor string
 
-	// Remedies are what a person must do after a compromise, once the key is suspended, reported and, if possible, rotated.
+	// Remedies lists the steps that a person must take after a key of this kind is compromised. They come after the common steps:
+	// suspending the key, reporting the compromise and, if possible, rotating the key.
 	Remedies []Remedy
 }
 
@@ -53,11 +58,12 @@ type Marks struct {
 	Issues                                       Issues
 }
 
-// Kind returns the row whose marks are exactly the key's. A tombstone keeps only the mark PublicOnly.
+// Kind returns the key's kind, which is the row of keyKinds whose Marks match the key's fields exactly. The tombstone of a destroyed key
+// keeps only one of those fields, PublicOnly.
 func (k *Key) Kind() *KeyKind {
 	m := Marks{PublicOnly: k.PublicOnly, Object: k.Object != nil, Wallet: k.Wallet != "", Tang: k.Tang != nil, Issues: k.Issues}
 	m.TangSigner = m.Tang && k.Algorithm == tangSignerAlgorithm
-	if !k.PublicOnly { // there is no secret to derive from
+	if !k.PublicOnly { // a public key has no secret to derive from, so its Derivation is ignored
 		m.Derivation = k.Derivation
 	}
 	for i := range keyKinds {
@@ -76,7 +82,8 @@ func (k *Key) KindName() string {
 	return k.Kind().Name
 }
 
-// Protocol is a set of the protocols that serve keys of several kinds. KMIP, Tang and the wallets' protocols each have their own uses.
+// Protocol is a bit set of client protocols. It covers only the protocols that serve several kinds of key. KMIP, Tang and the wallet
+// protocols need no bit, because each has operations of its own in KeyKind.Uses.
 type Protocol uint8
 
 // The protocols.
@@ -86,21 +93,22 @@ const (
 	ProtocolPKCS11                      // the PKCS #11 module
 )
 
-// KeyRotation says how a key gets its next version. From RotatesByHand on, the cluster creates or imports it.
+// KeyRotation says how a key gets its next version. With RotatesByHand and RotatesByTime, the cluster creates or imports that version.
 type KeyRotation uint8
 
 // The ways to rotate.
 const (
 	RotatesNever    KeyRotation = iota
 	RotatesByHolder             // the holder of the private key supplies the next public key
-	RotatesByHand               // on request, and before a usage limit is reached
-	RotatesByTime               // also after the key's own period, or that of its class
+	RotatesByHand               // the key rotates on request, and before it reaches a usage limit
+	RotatesByTime               // as RotatesByHand, and also when the rotation period of the key or its class ends
 )
 
-// Remedy is one step of incident advice. KEY in Command stands for the key's name.
+// Remedy is one step that a person should take after a key is compromised. In Command, the word KEY stands for the key's name.
 type Remedy struct{ Step, Command string }
 
-// The remedies that have no fixed text, because they depend on the key and on the cluster. Package incident works them out.
+// These remedies are placeholders, because their text depends on the key and on the cluster. Package incident replaces them with concrete
+// steps.
 var (
 	RemedyTrust     = Remedy{Step: "find what trusts a signing key"}
 	RemedyAlgorithm = Remedy{Step: "replace what the algorithm has produced"}
@@ -146,7 +154,8 @@ var keyKinds = [...]KeyKind{
 		NoSuccessor: "the private half is somebody else's: ask them for a new public key",
 		Remedies:    []Remedy{RemedyTrust, {"replace", "conclave key rotate KEY --public-file FILE   # its holder's next public key"}},
 	},
-	// The ciphertexts of derived and convergent keys do not name their key, so Amazon's Decrypt could not find the key.
+	// Derived and convergent keys are not offered through the AWS API. Their ciphertexts do not name the key, so its Decrypt operation
+	// could not find the key.
 	{
 		Name: "derived", Noun: "derived for each context", Marks: Marks{Derivation: DerivationHKDF},
 		Uses: derivedUses, Protocols: ProtocolVault,
@@ -183,7 +192,7 @@ var keyKinds = [...]KeyKind{
 		Described: true, Applied: true, NoSuccessor: noIssuerSuccessor,
 		Remedies: []Remedy{RemedyTrust, {"publish", "have every verifier fetch the JWKS again: conclave help jwt"}},
 	},
-	// The periods of a class do not apply to a wallet, because funds can arrive at any time.
+	// A class's originator and recipient periods do not apply to a wallet, because funds can arrive at any time.
 	{
 		Name: "wallet", Noun: "a wallet", Marks: Marks{Wallet: true},
 		Uses:       []Action{OpSignTransfer, OpSignRescue, OpVerify},
@@ -198,7 +207,8 @@ var keyKinds = [...]KeyKind{
 			{"reconcile", "conclave wallet history KEY"},
 		},
 	},
-	// A database needs its object for as long as it has data. Only the client creates objects, so no file describes them.
+	// A KMIP object has no periods and never rotates, because a database needs it for as long as the database has data. Only KMIP clients
+	// create objects, so "conclave export" does not list them.
 	{
 		Name: "kmip-object", Noun: "a KMIP object", Marks: Marks{Object: true},
 		Uses: objectUses, Commands: []Action{ActionUpdateObject, ActionDestroyObject, ActionRestoreObject, ActionRenameObject},
@@ -252,7 +262,8 @@ func KindNames() (names []string) {
 	return names
 }
 
-// KindNamed finds a kind by its name. For the name of a later release's kind, it returns a row that allows nothing.
+// KindNamed returns the kind with the given name. For an unknown name, which may come from a later release, it returns a kind that allows
+// nothing.
 func KindNamed(name string) *KeyKind {
 	for kind := range KeyKinds() {
 		if kind.Name == name {
@@ -262,7 +273,7 @@ func KindNamed(name string) *KeyKind {
 	return &KeyKind{Name: name, Noun: unknownKind}
 }
 
-// ValidKinds returns an error if a name is not that of a kind, or if there are more names than kinds.
+// ValidKinds returns an error if any of the names is not a known kind of key, or if there are more names than kinds.
 func ValidKinds(names ...string) error {
 	if len(names) > len(keyKinds) {
 		return invalid("%d kinds of key are named, and there are only %d", len(names), len(keyKinds))
@@ -275,7 +286,7 @@ func ValidKinds(names ...string) error {
 	return nil
 }
 
-// Known reports whether the row is in the table.
+// Known reports whether this release knows the kind. It is false for the placeholder that Key.Kind and KindNamed return otherwise.
 func (kind *KeyKind) Known() bool { return kind.Noun != unknownKind }
 
 // Allows reports whether the action is one of the kind's uses or commands.
@@ -283,8 +294,8 @@ func (kind *KeyKind) Allows(a Action) bool {
 	return slices.Contains(kind.Uses, a) || slices.Contains(kind.Commands, a)
 }
 
-// ShownBy reports whether the protocol shows such keys.
+// ShownBy reports whether clients of the protocol can see keys of this kind.
 func (kind *KeyKind) ShownBy(p Protocol) bool { return kind.Protocols&p != 0 }
 
-// HandedOut reports whether clients get the secret of such a key.
+// HandedOut reports whether clients can fetch the secret of a key of this kind, as they can for a KMIP object.
 func (kind *KeyKind) HandedOut() bool { return kind.Allows(OpFetch) }

@@ -2,8 +2,9 @@ package fsm
 
 import "cmp"
 
-// ifNotOfKind returns the refusal of a use that the key's kind does not list. The texts and their order are the same as at levels 1
-// and 2. Those levels left the remaining cases to the algorithm and to later rules.
+// ifNotOfKind refuses an operation that the key's kind does not allow, with the most specific message available. The messages and their
+// order are the same as at feature levels 1 and 2. At those levels, an operation that has no specific message is not refused here, and is
+// left to the check of the algorithm and to the rules that run later.
 func (a attempt) ifNotOfKind(p Permission) Permission {
 	switch is, op := a.kind.Marks, a.op; {
 	case is.PublicOnly && a.deed.Has(NeedsMaster):
@@ -29,7 +30,7 @@ func (a attempt) ifNotOfKind(p Permission) Permission {
 		return denyUse(CodeUnsupported, "the key serves Tang and nothing else: see conclave help tang")
 	case a.is(belowStrictKinds) || !a.deed.Uses():
 		return p
-	case op == OpExport: // with the code of every other refused export
+	case op == OpExport: // CodeState, because every other refusal of an export has that code
 		return denyUse(CodeState, "the key is %s, and can never be exported", a.kind.Noun)
 	}
 	return denyUse(CodeUnsupported, "the key is %s, and cannot be used to %s", a.kind.Noun, a.op.Verb())
@@ -37,8 +38,8 @@ func (a attempt) ifNotOfKind(p Permission) Permission {
 
 const notAnIssuer = "the key is not an issuer: see conclave ca create"
 
-// checkKind refuses a new key whose settings its kind does not allow. For the kinds of levels 1 and 2, earlier checks refuse such
-// settings with their own messages.
+// checkKind refuses a new key if its kind does not allow its settings. For the kinds that existed at feature levels 1 and 2, checks that
+// run before this one already refuse such settings, with messages of their own.
 func (k Key) checkKind(m Material) error {
 	switch kind := k.Kind(); {
 	case !kind.Known():
@@ -49,7 +50,7 @@ func (k Key) checkKind(m Material) error {
 	return k.checkOwnPeriod()
 }
 
-// checkOwnPeriod refuses a rotation period for a key that must not rotate by time.
+// checkOwnPeriod returns an error if the key has a rotation period (RotateEvery) although it must not rotate on a schedule.
 func (k Key) checkOwnPeriod() error {
 	switch kind := k.Kind(); {
 	case k.RotateEvery == 0:
@@ -61,7 +62,8 @@ func (k Key) checkOwnPeriod() error {
 	return nil
 }
 
-// errNoRotation returns the refusal to rotate a key that never rotates, because of its kind or of the setting NoRotation.
+// errNoRotation returns the error for an attempt to rotate a key that never rotates. The message gives the reason, which is either the
+// key's kind or its setting NoRotation.
 func (k Key) errNoRotation() error {
 	switch kind := k.Kind(); {
 	case kind.Marks.Wallet:
@@ -75,5 +77,5 @@ func (k Key) errNoRotation() error {
 	}
 }
 
-// WhyNotRotated returns NotRotated, or a default for a row that gives no reason.
+// WhyNotRotated explains why keys of this kind do not rotate on a schedule. It returns NotRotated, or a generic reason if that is empty.
 func (kind *KeyKind) WhyNotRotated() string { return cmp.Or(kind.NotRotated, "it is "+kind.Noun) }

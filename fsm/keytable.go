@@ -6,19 +6,20 @@ import (
 	"slices"
 )
 
-// keyTable describes how snapshots store State.keys. Its records are unpacked keys.
+// keyTable describes how snapshots store State.keys. The state holds each key in a packed form (storedKey), but a snapshot holds it as a
+// plain Key.
 var keyTable = kind{
 	number: keyKind,
 	row:    reflect.TypeFor[Key](),
 	init:   func(s *State) { s.keys = newSorted[KeyName, *storedKey]() },
 	copy:   func(from, to *State) { to.keys = from.keys.copy() },
-	scan: func(s *State, yield func(any) bool) { // any is the type of the rows of a kind
+	scan: func(s *State, yield func(any) bool) { // the callback takes any because all tables share this signature
 		s.scanKeys(func(_ KeyName, k *Key) bool { return yield(k) })
 	},
 	read: reading((*restoration).restoreKey, func(s *restoration, k *Key) error {
 		stored := storeKey(k)
-		// The checksum comes from a fresh encoding, because a snapshot that encodes the record differently must not make it look
-		// damaged.
+		// Compute the checksum by encoding the key again, and not from the snapshot's bytes. The snapshot may have encoded the same key
+		// differently, which would later make the key look damaged.
 		stored.setSum(s.state.scratchFrame.sumOfKey(k))
 		if _, twice := s.state.keys.Load(k.Name, stored); twice {
 			return invalid("it appears twice")
@@ -28,11 +29,11 @@ var keyTable = kind{
 	}),
 }
 
-// scanKeys visits the keys that are not destroyed, by name. A key and its Versions are valid only until visit returns.
-// To keep a key, get it from KeyRecord.
+// scanKeys calls visit for each key that is not destroyed, in order of name. The Key and its Versions are reused, so they are valid only
+// until visit returns. To retain a key, get it from KeyRecord.
 func (s *State) scanKeys(visit func(KeyName, *Key) bool) { s.scanKeysFrom("", visit) }
 
-// scanKeysFrom is scanKeys, starting at a name.
+// scanKeysFrom is like scanKeys, but skips the names that sort before first.
 func (s *State) scanKeysFrom(first KeyName, visit func(KeyName, *Key) bool) {
 	var room Key
 	defer room.clearAfterScan()
@@ -53,8 +54,8 @@ func (s *State) Algorithms() []string {
 	return slices.Sorted(maps.Keys(found))
 }
 
-// clearAfterScan clears the Key that a scan reuses for every record. Code that wrongly keeps a pointer to it then fails even in a test with
-// a single key.
+// clearAfterScan zeroes the Key that a scan reuses for every record. This exposes code that wrongly keeps a pointer to that Key after the
+// scan: such code then fails even in a test that has only one key.
 func (k *Key) clearAfterScan() {
 	clear(k.Versions)
 	*k = Key{}

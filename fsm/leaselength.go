@@ -2,29 +2,33 @@ package fsm
 
 import "time"
 
-// The two lengths of a serving lease. They are part of the log's meaning, so no release may change them.
+// A serving lease has one of these two lengths. Log entries say only "long" or "short", so no release may change the values.
 const (
 	ShortLease = 3 * time.Second
 	LongLease  = 10 * time.Second
 )
 
-// LeaseLength is the length of serving leases, on which all leaders must agree. The zero value is ShortLease, with no longer lease
-// outstanding. cluster/DESIGN.md has the safety argument.
+// LeaseLength records how long serving leases last, so that every leader uses the same length. The zero value means that leases last
+// ShortLease, and that all long leases have expired. cluster/DESIGN.md has the safety argument.
 type LeaseLength struct {
-	Long bool `cbor:"1,keyasint,omitempty"` // leases last LongLease
-	// Shortened is the index from which leases are short, for as long as earlier long leases may exist. Otherwise it is 0.
+	Long bool `cbor:"1,keyasint,omitempty"` // true if leases last LongLease, and false if they last ShortLease
+	// Shortened is the log index at which the length changed from long to short. It is set only while long leases from before that change
+	// may still be running, and is 0 otherwise.
 	Shortened uint64 `cbor:"2,keyasint,omitempty"`
 }
 
-// LeaseLength returns the length of serving leases, or false if the feature level has no record of it.
+// LeaseLength returns the length of serving leases. The second result is false if the cluster's feature level is too low to record a
+// length.
 func (s *State) LeaseLength() (LeaseLength, bool) {
 	return s.cluster.Lease, !s.Initialised() || s.FeatureLevel() >= LeaseLevel
 }
 
-// SetLeaseLength changes the length of serving leases. With Expired, it records instead that the last long lease has expired.
+// SetLeaseLength changes the length of serving leases. If Expired is set, the command changes no length, and records instead that all long
+// leases have expired since the length was shortened.
 type SetLeaseLength struct {
 	Long bool `cbor:"1,keyasint,omitempty"`
-	// Expired is the LeaseLength.Shortened that the leader waited for. A later change makes the command stale, and it is refused.
+	// Expired identifies the shortening whose long leases the leader has waited out. It must equal LeaseLength.Shortened, so the command is
+	// refused if the length has changed again in the meantime.
 	Expired uint64 `cbor:"2,keyasint,omitempty"`
 	Reason  string `cbor:"3,keyasint,omitempty"`
 }

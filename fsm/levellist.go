@@ -1,11 +1,14 @@
 package fsm
 
-// This file lists every rule that depends on the feature level, in fsm and above it. Actions and stored fields declare their own levels.
+// This file lists every rule that depends on the feature level, both in fsm and in the packages that import it. Actions and stored fields
+// are not listed here, because each declares its own level.
 
-// FeatureLevel is the newest level that this release understands, and the level at which a new cluster starts. A cluster is upgraded
-// node by node at the level that its log records, and a log entry then raises the level. A level is frozen once a release has it,
-// even if it is the newest level. cmd/e2e/releases lists the releases, and its README says how to open the next level. See
-// levelneeds.go for how a command, a field or a rule is put behind a level.
+// FeatureLevel is the newest feature level that this release understands. A new cluster starts at this level. An existing cluster stays at
+// the level that its log records while its nodes are upgraded one by one, and a log entry then raises the level.
+//
+// Once a level has shipped in a release, its rules must not change, even if it is still the newest level. cmd/e2e/releases lists the
+// releases, and its README says how to start the next level. levelneeds.go explains how to make a command, a field or a rule depend on a
+// level.
 const (
 	FeatureLevel = 6
 	oldestLevel  = 1
@@ -19,17 +22,18 @@ const (
 	// walletLevel is the feature level that introduced wallets.
 	walletLevel = 2
 
-	// ProviderSecretLevel is the feature level from which the cluster stores a provider's secrets.
+	// ProviderSecretLevel is the feature level from which the cluster stores the secrets of an identity provider.
 	ProviderSecretLevel = 2
 
-	// UnknownGroupsLevel is the feature level from which a session records that groups were omitted or are unknown.
+	// UnknownGroupsLevel is the feature level from which a login session can record that some of the user's groups were left out, or that
+	// the user's groups are unknown.
 	UnknownGroupsLevel = 2
 
-	// ForeignNamesLevel is the feature level from which a provider's names need not be plain, and a denial matches every
-	// spelling.
+	// ForeignNamesLevel is the feature level from which names from an identity provider may be long or contain special characters (see
+	// isPlainName). From this level on, denying a name also denies every other spelling of that name.
 	ForeignNamesLevel = 2
 
-	// alikeNamesLevel is the feature level from which a restriction reaches an external name in any letter case.
+	// alikeNamesLevel is the feature level from which a restriction on an external identity applies to its name in any letter case.
 	alikeNamesLevel = 2
 
 	// AWSCredentialLevel is the feature level from which a token can be an AWS credential.
@@ -38,30 +42,32 @@ const (
 	// SealedKeystoreLevel is the feature level from which a device can seal a node's keystore.
 	SealedKeystoreLevel = 2
 
-	// CardsLevel is the feature level from which every node knows the call that collects custodians' cards.
+	// CardsLevel is the feature level from which every node supports the request that collects custodians' cards.
 	CardsLevel = 2
 
-	// TemplateNamesLevel is the feature level from which a template can have uncommon subject attributes and kinds of
-	// names.
+	// TemplateNamesLevel is the feature level from which a certificate template can use the less common subject attributes and the less
+	// common types of name.
 	TemplateNamesLevel = 2
 
 	// LongNonceLevel is the feature level from which a ciphertext can have the 16-byte IV that some HSMs generate.
 	LongNonceLevel = 2
 
-	// UsageCountsLevel is the feature level from which a usage log can have records that count several uses.
+	// UsageCountsLevel is the feature level from which a single record in a usage log can stand for several uses.
 	UsageCountsLevel = 2
 
-	// emptyBlocksLevel is the feature level from which an empty list of reserved blocks is stored as none.
+	// emptyBlocksLevel is the feature level from which an empty list of reserved blocks of uses is stored as nil. The state's digest
+	// distinguishes an empty list from nil, but a snapshot may not.
 	emptyBlocksLevel = 2
 )
 
 // Level 3 belongs to release 0.4.
 const (
-	// admissionLevel is the feature level from which a hardware-only class can take an imported key.
+	// admissionLevel is the feature level from which an imported key can be admitted to a hardware-only class.
 	admissionLevel = 3
 
-	// steadyBasisLevel is the feature level from which the basis of a request ignores whether an empty list is nil, and
-	// lockdowns that do not concern the command. Below it, a lockdown of any key makes requests outdated.
+	// steadyBasisLevel is the feature level from which unrelated changes no longer make an approval request outdated. A request's basis is
+	// a hash of the state that the request depends on. From this level on, the basis treats nil and empty lists alike, and ignores
+	// lockdowns that do not affect the command. Below this level, a lockdown of any key makes requests outdated.
 	steadyBasisLevel = 3
 
 	// bindByNameLevel is the feature level from which an existing provider can change to binding by name.
@@ -70,54 +76,58 @@ const (
 	// copiesLevel is the feature level from which a key records where its versions were exported to.
 	copiesLevel = 3
 
-	// strictKindLevel is the feature level from which every use that a kind's row does not list is refused.
+	// strictKindLevel is the feature level from which a key refuses every operation that is not listed in its KeyKind.Uses.
 	strictKindLevel = 3
 
 	// LeaseLevel is the feature level from which the state holds the length of serving leases.
 	LeaseLevel = 3
 
-	// namedLockdownLevel is the feature level from which a request and an event name the lockdowns that a key leaves.
+	// namedLockdownLevel is the feature level from which, if a change takes a key out of a lockdown, the approval request and the event
+	// name that lockdown.
 	namedLockdownLevel = 3
 
-	// MisuseLevel is the feature level from which the state records attempts that raise an alert.
+	// MisuseLevel is the feature level from which the state records suspicious attempts, which raise alerts. See Misuse.
 	MisuseLevel = 3
 
-	// objectRepairLevel is the feature level from which officers can rename objects, and a cancelled destruction makes an object
-	// active again.
+	// objectRepairLevel is the feature level from which officers can rename KMIP objects, and from which cancelling an object's destruction
+	// makes the object active again.
 	objectRepairLevel = 3
 
 	// PostQuantumLevel is the feature level from which nodes and custodians publish post-quantum keys.
 	PostQuantumLevel = 3
 
-	// presumedLevel is the feature level from which a record keeps what is presumed apart from what is known.
+	// presumedLevel is the feature level from which a key's record of uses stores two amounts separately: the uses that are known, and the
+	// uses that are only presumed after a restore or recovery.
 	presumedLevel = 3
 
-	// ReleaseLimitsLevel is the feature level from which ending the hold on keys after a restore can also free their usage limits.
+	// ReleaseLimitsLevel is the feature level from which releasing the keys that are held after a restore can also free their usage limits.
 	ReleaseLimitsLevel = 3
 
 	// tronSolanaLevel is the feature level from which a wallet can be on Tron or Solana.
 	tronSolanaLevel = 3
 
-	// shortDestinationLevel is the feature level from which a destination can be as short as a symbol.
+	// shortDestinationLevel is the feature level from which the destination of a wallet's transaction can be as short as a symbol. Earlier
+	// levels need an address of more than 16 characters.
 	shortDestinationLevel = 3
 
-	// WayOutLevel is the feature level from which Apply keeps the invariants in vault/wallet/DESIGN.md. Below it, see
-	// Wallets.Vet.
+	// WayOutLevel is the feature level from which Apply enforces the invariants for wallets that vault/wallet/DESIGN.md lists. For clusters
+	// below this level, see Wallets.Vet.
 	WayOutLevel = 3
 
-	// SeedLevel is the feature level from which a token has a seed. Below it, the node must be able to return to release
-	// 0.3.
+	// SeedLevel is the feature level from which each node's HSM token has a seed. No seed is created below this level, because the node
+	// must still be able to return to release 0.3.
 	SeedLevel = 3
 
-	// HybridLevel is the feature level from which connections between nodes need a hybrid key exchange. Every node that
-	// understands this level offers one, so no connection between members is classical when the level is raised.
+	// HybridLevel is the feature level from which connections between nodes must use a hybrid post-quantum key exchange. Every node that
+	// understands this level already offers such an exchange, so no connection between members is still classical when the level is raised.
 	HybridLevel = 3
 
 	// CloudExportLevel is the feature level from which every node knows the formats in which keys are exported to clouds.
 	CloudExportLevel = 3
 
-	// BackupChangesLevel is the feature level from which a file of restrictions also has the events of other changes, so that a
-	// restore can name the changes that it lacks. Earlier releases expect a command in every event, and refuse a file of this level.
+	// BackupChangesLevel is the feature level from which the files of restrictions, which are saved beside the backups, also contain the
+	// events of other changes. A restore uses these events to list the changes that the backup lacks. Earlier releases refuse such a file,
+	// because they expect every event in it to carry a command.
 	BackupChangesLevel = 3
 
 	// ApplianceLevel is the feature level from which a user's certificate can outlast MaxCertificateLife, for an appliance
@@ -130,40 +140,42 @@ const (
 
 // Level 4 belongs to release 0.5.
 const (
-	// deactivationMarkLevel introduced KeyVersion.DeactivatedByCommand.
+	// deactivationMarkLevel is the feature level from which KeyVersion.DeactivatedByCommand is recorded.
 	deactivationMarkLevel = 4
 
-	// validityLevel is the feature level from which the cluster records a transaction's Validity.
+	// validityLevel is the feature level from which the cluster records the Validity of a wallet's transaction.
 	validityLevel = 4
 
-	// warningsLevel is the feature level from which a request keeps the warnings about a wallet's transaction.
+	// warningsLevel is the feature level from which an approval request for a wallet's transaction stores the warnings about it.
 	warningsLevel = 4
 )
 
 // Level 5 belongs to release 0.6.
 const (
-	// FinishedLevel is the feature level from which a version can be finished. See "Dependants, sign-offs and the
-	// schedule" in DESIGN.md.
+	// FinishedLevel is the feature level from which a key version can be finished, which means that no data needs it any more. See
+	// "Dependants, sign-offs and the schedule" in DESIGN.md.
 	FinishedLevel = 5
 
 	// reappointmentLevel is the feature level from which custodians can reappoint approvers.
 	reappointmentLevel = 5
 
-	// ScopedDenyLevel is the feature level from which a deny rule for a group no longer refuses logins with GroupsUnknown.
+	// ScopedDenyLevel is the feature level from which a user can log in although their groups are unknown (GroupsUnknown) and a deny rule
+	// names one of the provider's groups. Earlier levels refuse that login.
 	ScopedDenyLevel = 5
 )
 
 // Level 6 belongs to release 0.7.
 const (
-	// GenerationsLevel is the feature level from which a revoked CA stays stopped, a version that is certified by hand can
-	// publish before it issues, and replicas refuse a renewal under another root.
+	// GenerationsLevel is the feature level from which three rules for CAs apply. A CA whose certificate is revoked stays stopped. A
+	// version that is certified by hand can publish its CRL before it issues. Replicas refuse a renewal under a different root.
 	GenerationsLevel = 6
 
-	// KeptLevel is the feature level from which evidence that a version is needed outranks a Statement that it is finished. See "Kept
-	// versions" in DESIGN.md. From this level on, a credential for a holder of sign-off also needs the approvals to destroy.
+	// KeptLevel is the feature level from which a key version is kept if there is evidence that it is still needed, even if a sign-off or
+	// another Statement says that it is finished. See "Kept versions" in DESIGN.md. From this level on, issuing a credential to an identity
+	// that may sign off versions also needs the approvals that a destruction needs.
 	KeptLevel = 6
 
-	// agreementLevel is the feature level from which a key agreement counts as processing, because the recipient needs it
-	// to open data.
+	// agreementLevel is the feature level from which deactivating a version does not stop its key agreements. An agreement then counts as
+	// processing existing data, because the recipient needs it to decrypt.
 	agreementLevel = 6
 )

@@ -12,7 +12,8 @@ import (
 	"unicode"
 )
 
-// MisuseKind names a condition. It is also the name of its alert.
+// MisuseKind names a kind of suspicious activity, such as the use of a revoked credential. The value is also the name of the alert that the
+// activity raises.
 type MisuseKind string
 
 // The kinds of misuse.
@@ -36,70 +37,82 @@ func (k MisuseKind) Critical() bool {
 	return k != LimitNearlySpent && k != CompromisedTried && k != RevokedCredential
 }
 
-// These constants limit the open records. The limits apply to each kind separately, so that a flood of warnings takes no room from
-// critical records. No open record is ever evicted. An attempt that does not fit is counted in a folded record: see Misuse.FoldIfNoRoom.
+// These constants limit the number of open (unacknowledged) records of misuse. The limits apply to each MisuseKind separately, so that a
+// flood of warnings cannot crowd out critical records. An open record is never evicted. If there is no room for a new record, the attempt
+// is counted in a catch-all record, which is called folded: see Misuse.FoldIfNoRoom.
 const (
-	// MaxOwnMisuses is how many records one identity gets.
+	// MaxOwnMisuses is how many open records of one kind a single identity can have before its attempts are folded.
 	MaxOwnMisuses = 25
-	// Once sharedMisuses records are open, only an identity without a record gets an ordinary record. Once firstMisuses are open, an
-	// identity gets only a folded record. At MaxMisuses, all further identities share one folded record.
+	// These thresholds apply to the open records of all identities together. From sharedMisuses on, an identity gets a new ordinary record
+	// only if it has no record yet. From firstMisuses on, every new record is folded, with one record for each identity. From MaxMisuses
+	// on, all further identities share a single folded record.
 	sharedMisuses, firstMisuses, MaxMisuses = 100, 150, 200
 
 	// MaxReportedMisuses bounds the records in one ReportMisuse.
 	MaxReportedMisuses = 128
-	// maxAcknowledged is how many acknowledged records are retained, so that a late report of earlier attempts does not reopen them.
+	// maxAcknowledged is how many acknowledged records are retained. They are retained so that an attempt from before the acknowledgement
+	// does not raise the alert again if a node reports it late.
 	maxAcknowledged = 256
-	// RemindAfter is the time after which further attempts raise an open critical record again.
+	// RemindAfter is how long after a critical alert was raised a further attempt raises it again, if its record is still open.
 	RemindAfter = time.Hour
 
 	maxMisuseText = 300
 )
 
-// Misuse records one identity's attempts of one kind on one key. It causes no event: the identity may be able to read the lifecycle log.
+// Misuse records the suspicious attempts of one kind that one identity has made on one key. Recording them logs no event, because the
+// identity may be able to read the lifecycle log and would learn that it was noticed.
 type Misuse struct {
-	Kind    MisuseKind `cbor:"1,keyasint,omitempty" level:"3"`
-	Who     Actor      `cbor:"2,keyasint,omitempty" level:"3"` // empty: an unidentified caller, or several identities if Folded
-	Key     KeyName    `cbor:"3,keyasint,omitempty" level:"3"` // empty: the attempt named no key that exists, or it is Folded
-	Version Version    `cbor:"4,keyasint,omitempty" level:"3"` // set if the kind is about a version
-	Which   string     `cbor:"5,keyasint,omitempty" level:"3"` // tells limits, revoked credentials and StaleMAC apart
-	Folded  bool       `cbor:"6,keyasint,omitempty" level:"3"` // it counts attempts that got no record of their own
+	Kind MisuseKind `cbor:"1,keyasint,omitempty" level:"3"`
+	// Who is the identity that made the attempts. It is empty if the caller was not identified, or if a folded record counts several
+	// identities.
+	Who Actor `cbor:"2,keyasint,omitempty" level:"3"`
+	// Key is empty if the attempt named no existing key, and in a folded record.
+	Key KeyName `cbor:"3,keyasint,omitempty" level:"3"`
+	// Version is set only for the kinds of misuse that concern a single key version.
+	Version Version `cbor:"4,keyasint,omitempty" level:"3"`
+	// Which separates records that would otherwise be merged. It names the limit or the revoked credential, or is StaleMAC.
+	Which string `cbor:"5,keyasint,omitempty" level:"3"`
+	// Folded marks a catch-all record, which counts the attempts for which there was no room to open a separate record.
+	Folded bool `cbor:"6,keyasint,omitempty" level:"3"`
 
-	// These describe the latest attempt.
+	// The fields from Action to Seen describe the latest attempt.
 	Action     string `cbor:"7,keyasint,omitempty" level:"3"`
 	Credential string `cbor:"8,keyasint,omitempty" level:"3"`
 	Address    string `cbor:"9,keyasint,omitempty" level:"3"`
 	Detail     string `cbor:"10,keyasint,omitempty" level:"3"`
 	Last       Time   `cbor:"11,keyasint,omitempty" level:"3"`
-	Seen       uint64 `cbor:"12,keyasint,omitempty" level:"3"` // the index that the reporting node had applied
+	Seen       uint64 `cbor:"12,keyasint,omitempty" level:"3"` // the last log index that the reporting node had applied
 
 	First Time   `cbor:"13,keyasint,omitempty" level:"3"`
 	Count uint64 `cbor:"14,keyasint,omitempty" level:"3"`
 
-	// The state machine sets the remaining fields. ID is a hash, because a gap in a sequence of numbers would show an identity that a
-	// record is hidden from it.
+	// The state machine sets the remaining fields. ID is a hash and not a sequence number, because an identity could tell from a missing
+	// number that a record is being hidden from it.
 	ID                string `cbor:"15,keyasint,omitempty" level:"3"`
-	Raised            Time   `cbor:"16,keyasint,omitempty" level:"3"` // when it was opened, or last raised again
+	Raised            Time   `cbor:"16,keyasint,omitempty" level:"3"` // when the record was opened, or its alert was last repeated
 	Acknowledged      Time   `cbor:"17,keyasint,omitempty" level:"3"`
-	AcknowledgedIndex uint64 `cbor:"18,keyasint,omitempty" level:"3"` // 0: it is open
+	AcknowledgedIndex uint64 `cbor:"18,keyasint,omitempty" level:"3"` // 0 while the record is open
 }
 
-// StaleMAC is the Misuse.Which of a failed MAC search that skipped a version whose data lifetime is over. An expired token or a few
-// forged bytes can cause such a search, so these attempts get a record apart from the calls that name the version.
+// StaleMAC is a value of Misuse.Which. It marks a MAC verification that named no version, matched no usable version, and skipped a version
+// whose data lifetime is over. An expired token or a few forged bytes are enough to cause that, so these attempts are recorded separately
+// from calls that name the version.
 const StaleMAC = "stale-mac"
 
-// Critical reports whether the record is shown as critical. Apply does not call it, and uses MisuseKind.Critical instead.
+// Critical reports whether the record is shown to users as critical. Unlike MisuseKind.Critical, it makes an exception for StaleMAC. Apply
+// uses only MisuseKind.Critical.
 func (m *Misuse) Critical() bool {
 	return m.Kind.Critical() && (m.Kind != DestructionTried || m.Which != StaleMAC)
 }
 
-// Slot returns the key under which the record is stored. It begins with the kind, and is equal for attempts that belong in one
-// record.
+// Slot returns the key under which the record is stored in the state's table. Attempts that belong in the same record have the same slot.
+// The slot begins with the record's kind.
 func (m *Misuse) Slot() string {
 	return fmt.Sprintf("%s\n%s\n%s\n%d\n%s\n%t", m.Kind, m.Who, m.Key, m.Version, m.Which, m.Folded)
 }
 
-// FoldIfNoRoom returns m unchanged if m has an open record, or if there is room for a new record. Otherwise it returns m as a folded
-// record.
+// FoldIfNoRoom enforces the limits on the number of open records. It returns m unchanged if a matching record is already open, or if there
+// is room for a new record. Otherwise it returns m converted for a folded (catch-all) record, which names no key or version.
 func (m Misuse) FoldIfNoRoom(open iter.Seq[*Misuse]) Misuse {
 	all, own, folded := 0, 0, false
 	for o := range open {
@@ -127,7 +140,7 @@ func (m Misuse) FoldIfNoRoom(open iter.Seq[*Misuse]) Misuse {
 	return m
 }
 
-// With returns the record with further attempts of the same slot added.
+// With returns a copy of m that also counts the attempts in more. Both records must have the same Slot.
 func (m Misuse) With(more Misuse) Misuse {
 	m.First, m.Count = min(m.First, more.First), min(m.Count+more.Count, MaxUses)
 	if more.Last >= m.Last {
@@ -178,22 +191,23 @@ func (ms Misuses) Get(id string) (found *Misuse) {
 	return found
 }
 
-// HasOpenRecord reports whether attempts would only be counted in a record that is open already.
+// HasOpenRecord reports whether the attempts in m would be added to a record that is already open. If it is false, they would open a new
+// record.
 func (ms Misuses) HasOpenRecord(m Misuse) bool {
 	m = m.FoldIfNoRoom(ms.Open(m.Kind))
 	have, has := ms.state.misuses.Get(m.Slot())
 	return has && have.AcknowledgedIndex == 0
 }
 
-// Settled reports whether attempts came before the acknowledgement of their record. Both the index and the time must say so, because
-// a node may be behind, and its clock may be wrong.
+// Settled reports whether the attempts in m happened before their record was acknowledged, so that they need no new alert. Both the log
+// index and the time must show that, because the reporting node may lag behind the log, and its clock may be wrong.
 func (ms Misuses) Settled(m Misuse) bool {
 	have, has := ms.state.misuses.Get(m.Slot())
 	return has && m.Seen < have.AcknowledgedIndex && m.Last <= have.Acknowledged
 }
 
-// ReportMisuse adds the attempts that a node has seen since its last report. A repeated entry counts the attempts twice, but opens no
-// second record.
+// ReportMisuse records the suspicious attempts that a node has seen since its last report. If the same report is applied twice, the
+// attempts are counted twice, but no second record is opened.
 type ReportMisuse struct {
 	Node NodeID   `cbor:"1,keyasint,omitempty"`
 	Seen []Misuse `cbor:"2,keyasint,omitempty"`
@@ -219,7 +233,7 @@ func (c ReportMisuse) apply(x *execution) error {
 	return nil
 }
 
-// raiseMisuse adds attempts to their open record, or opens a new record.
+// raiseMisuse adds the attempts in m to the matching open record, or opens a new record if there is none.
 func (x *execution) raiseMisuse(m Misuse) {
 	now := x.state.now
 	m = m.FoldIfNoRoom(x.state.Misuses().Open(m.Kind))
@@ -237,7 +251,7 @@ func (x *execution) raiseMisuse(m Misuse) {
 	x.state.misuses.Set(slot, &m)
 }
 
-// AcknowledgeMisuse closes a record. A later attempt opens a new record.
+// AcknowledgeMisuse closes a record of misuse. A later attempt opens a new record.
 type AcknowledgeMisuse struct {
 	ID string `cbor:"1,keyasint,omitempty"`
 }
@@ -248,10 +262,11 @@ func (c AcknowledgeMisuse) concerns(s *State, r *Resource) {
 	}
 }
 
-// apply logs only the record's id, which reveals nothing to the identity that caused the record.
+// apply closes the record. The event contains only the record's id, so the identity that caused the record learns nothing from the log.
 func (c AcknowledgeMisuse) apply(x *execution) error {
 	have := x.state.Misuses().Get(c.ID)
-	// An identity must not silence the alert about itself. It gets the same refusal as for a missing record, so it learns nothing.
+	// An identity must not silence an alert about itself. It gets the same error as if the record did not exist, so that it does not learn
+	// of the alert.
 	if have == nil || have.Who == x.entry.Actor {
 		return refuse(CodeDenied, "there is no event %q that you may acknowledge", clip(c.ID))
 	}

@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// A limit's record of misuse is raised by the entry that spends the limit. The record therefore costs no extra write, and each
-// crossing of a threshold counts once.
+// This file raises alerts when a usage limit or a wallet's limit is nearly spent or exhausted. The log entry that records the spending also
+// records the Misuse. The alert therefore costs no extra write, and each crossing of a threshold is counted exactly once.
 
-// fullness is how far a limit is spent.
+// fullness says how much of a limit has been spent, in three grades.
 type fullness uint8
 
 const (
@@ -18,7 +18,7 @@ const (
 	exhausted
 )
 
-// fullnessOf returns how far a limit is spent. From four fifths on, it is nearly spent. A limit of zero means no limit.
+// fullnessOf compares the amount spent with a limit. The limit counts as nearly spent from 80 % on. A limit of zero means no limit.
 func fullnessOf(spent, limit *big.Int) fullness {
 	switch {
 	case limit.Sign() == 0:
@@ -31,7 +31,8 @@ func fullnessOf(spent, limit *big.Int) fullness {
 	return ample
 }
 
-// raiseLimitMisuse raises a record of misuse if the entry has taken a limit to a higher fullness.
+// raiseLimitMisuse records a Misuse, which raises an alert, if a limit has just become nearly spent or exhausted. before and after say how
+// full the limit was before and after the current log entry.
 func (x *execution) raiseLimitMisuse(before, after fullness, m Misuse) {
 	if after <= before || !x.state.Misuses().Recorded() {
 		return
@@ -43,14 +44,15 @@ func (x *execution) raiseLimitMisuse(before, after fullness, m Misuse) {
 	x.raiseMisuse(m.Cleaned())
 }
 
-// fullness returns how far the limit would be spent after the further amount. Of operations and bytes, the fuller counts.
+// fullness returns how full the usage limit would be if the amount in more were spent too. A limit can restrict both operations and bytes,
+// and the result is for whichever is closer to exhaustion.
 func (a allowance) fullness(more Amount) fullness {
 	spent, n := a.spent.plus(more), func(n uint64) *big.Int { return new(big.Int).SetUint64(n) }
 	return max(fullnessOf(n(spent.Operations), n(a.limit.Operations)), fullnessOf(n(spent.Bytes), n(a.limit.Bytes)))
 }
 
-// noteSpent raises a record for each usage limit of the key that a node's report has nearly spent or exhausted. by is the latest
-// caller on that node.
+// noteSpent raises an alert for each of the key's usage limits that has become nearly spent or exhausted through a node's report of uses.
+// by is the identity that last used the key on that node.
 func (x *execution) noteSpent(k *Key, before, after Use, by Actor) {
 	if validText("", string(by), maxActor) != nil {
 		by = ""
@@ -64,8 +66,9 @@ func (x *execution) noteSpent(k *Key, before, after Use, by Actor) {
 	}
 }
 
-// MayHaveCrossedLimit reports whether the uses that nodes have reserved may have taken a key's limit to 80 % or 100 %. The nodes then
-// report what they have spent without delay.
+// MayHaveCrossedLimit reports whether one of a key's usage limits may have reached 80 % or 100 % without the cluster knowing yet. Nodes
+// reserve uses in advance, and the check assumes that they have spent them all. If it is true, the nodes report their actual uses without
+// delay.
 func (l Ledger) MayHaveCrossedLimit(id KeyID) bool {
 	k := l.state.KeyRecordByID(id)
 	if k == nil || !l.state.Misuses().Recorded() {
@@ -81,11 +84,11 @@ func (l Ledger) MayHaveCrossedLimit(id KeyID) bool {
 	return false
 }
 
-// noteLimits raises a record for each limit of the wallet that the transaction nearly spends or exhausts. Call it before the
-// transaction is counted.
+// noteLimits raises an alert for each of the wallet's limits that the transaction makes nearly spent or exhausted. Call it before the
+// transaction is added to the wallet's totals.
 func (d *decision) noteLimits(x *execution) {
 	for _, use := range d.limits {
-		var l *Limit // nil for the limit on fees
+		var l *Limit // stays nil if this is the limit on fees, which has no destinations
 		what := "in fees"
 		if use.To != nil {
 			l = &Limit{Asset: use.Asset, To: use.To}

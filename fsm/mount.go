@@ -12,30 +12,35 @@ import (
 // MaxMounts bounds the recorded mounts, disabled ones included.
 const MaxMounts = 10_000
 
-// maxMountSettings bounds the bytes of a mount's options and settings together, so that a page of mounts fits a message.
+// maxMountSettings limits the total size of a mount's options and settings, in bytes, so that one page of a listing of mounts fits in one
+// message.
 const maxMountSettings = 2 << 10
 
-// These options of a mount have an effect. Vault's API applies them when it creates a key, with the rights of the caller who asks for
-// the key.
+// These are the only mount options that have an effect. Vault's API applies them to each key that it creates in the mount. It does so with
+// the rights of the caller who asks for the key.
 const (
 	MountExportable = "exportable" // true or false
 	MountClass      = "class"
 )
 
-// Mount holds what clients of Vault's API have set for a folder of keys, or for a CA. A folder without a Mount works with the zero
-// settings. No other protocol reads a Mount.
+// Mount holds the settings that clients of Vault's API have made for a folder of keys or for a CA, which that API presents as a mount. A
+// folder that has no Mount behaves as if every setting had its zero value. No other protocol reads these settings.
 type Mount struct {
-	Folder      string `cbor:"1,keyasint,omitempty" level:"2"` // empty: the keys outside every folder
-	Path        string `cbor:"2,keyasint,omitempty" level:"2"` // as it is listed: the folder, which may be followed by "transit"
+	Folder string `cbor:"1,keyasint,omitempty" level:"2"` // empty for the mount of the keys that are in no folder
+	// Path is the name under which the mount is listed. It is the folder, optionally followed by "transit".
+	Path        string `cbor:"2,keyasint,omitempty" level:"2"`
 	Description string `cbor:"3,keyasint,omitempty" level:"2"`
-	Disabled    bool   `cbor:"4,keyasint,omitempty" level:"2"` // Vault's API does not answer below it
-	NoUpsert    bool   `cbor:"5,keyasint,omitempty" level:"2"` // encrypting with an unknown name creates no key
+	Disabled    bool   `cbor:"4,keyasint,omitempty" level:"2"` // Vault's API serves no path under this mount
+	NoUpsert    bool   `cbor:"5,keyasint,omitempty" level:"2"` // encrypting with an unknown key name does not create the key
 	// DefaultLease and MaxLease are stored only to be returned to clients, because the transit engine makes no leases.
 	DefaultLease time.Duration `cbor:"6,keyasint,omitempty" level:"2"`
 	MaxLease     time.Duration `cbor:"7,keyasint,omitempty" level:"2"`
 
-	Options  []Label `cbor:"40,keyasint,omitempty" level:"3"` // Vault's options, sorted by name
-	Settings []Label `cbor:"41,keyasint,omitempty" level:"3"` // Vault's other settings, which are only read back; a list repeats its name
+	// Options holds the mount's options in Vault's API, sorted by name.
+	Options []Label `cbor:"40,keyasint,omitempty" level:"3"`
+	// Settings holds the mount's other settings in Vault's API. They have no effect, and are stored only so that clients can read them
+	// back. A setting whose value is a list has one Label for each item, all with the same name.
+	Settings []Label `cbor:"41,keyasint,omitempty" level:"3"`
 }
 
 // Option returns the value of an option, or "". The receiver may be nil.
@@ -53,8 +58,8 @@ func (m *Mount) EffectiveOptions() []Label {
 	return slices.DeleteFunc(slices.Clone(m.Options), func(l Label) bool { return l.Name != MountExportable && l.Name != MountClass })
 }
 
-// checkSettings validates a mount's options and settings. It accepts a class that was deleted after the mount named it, so that such
-// a mount can still be disabled.
+// checkSettings validates a mount's options and settings. The option "class" must name an existing class, unless the option is unchanged.
+// That exception lets a mount be disabled after its class was deleted.
 func (m *Mount) checkSettings(s *State) error {
 	size := 0
 	for _, l := range slices.Concat(m.Options, m.Settings) {
@@ -74,25 +79,25 @@ func (m *Mount) checkSettings(s *State) error {
 	return nil
 }
 
-// Scope is the part of the catalog that the mount stands for.
+// Scope returns the part of the key catalog that the mount covers: its folder, or everything if the folder is empty.
 func (m Mount) Scope() Scope { return cmp.Or(Scope(m.Folder), Everything) }
 
-// Mount returns the record of a folder, or nil. It must not be modified.
+// Mount returns the mount of a folder, or nil if none is recorded. The result must not be modified.
 func (s *State) Mount(folder string) *Mount {
 	m, _ := s.mounts.Get(folder)
 	return m
 }
 
-// Mounts lists the records by folder. They must not be modified.
+// Mounts returns all recorded mounts, sorted by folder. They must not be modified.
 func (s *State) Mounts() []*Mount { return s.mounts.Values() }
 
-// SetMount replaces the record of a folder. It changes no key.
+// SetMount creates or replaces the Mount of a folder. It changes no key.
 type SetMount struct {
 	Mount Mount `cbor:"1,keyasint,omitzero"`
 }
 
-// concerns also requires the right to suspend keys in order to disable a mount that has keys, because disabling it stops the programs
-// that use them.
+// concerns tells authorisation which folder the command affects. To disable a mount that has keys, the caller also needs the right to
+// suspend keys, because disabling the mount stops the programs that use those keys.
 func (c SetMount) concerns(s *State, r *Resource) {
 	r.Scopes = []Scope{c.Mount.Scope()}
 	inside := strings.TrimPrefix(c.Mount.Folder+"/", "/")
@@ -118,7 +123,8 @@ func (c SetMount) apply(x *execution) error {
 	case was != nil && reflect.DeepEqual(*was, m):
 		return nil
 	}
-	if err := x.restrictAll(); err != nil { // each node reads mounts from its own state, so the answer waits for all of them
+	// Each node reads mounts from its own copy of the state, so the reply must wait until the change is in force on all nodes.
+	if err := x.restrictAll(); err != nil {
 		return err
 	}
 	x.state.mounts.Set(m.Folder, &m)
@@ -130,8 +136,8 @@ func (c SetMount) apply(x *execution) error {
 	return nil
 }
 
-// replay applies the settings that are stricter than the restored settings. It leaves the mount's class alone, because it cannot tell
-// which of two classes is stricter.
+// replay repeats a SetMount during a restore, but applies only the settings that are stricter than those in the backup. It never changes
+// the mount's class, because it cannot tell which of two classes is stricter.
 func (c SetMount) replay(r *restore) Taken {
 	was := cmp.Or(r.state.Mount(c.Mount.Folder), &Mount{Folder: c.Mount.Folder})
 	m := *was

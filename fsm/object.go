@@ -13,7 +13,7 @@ import (
 // AES key that never leaves the HSMs, and the secret is encrypted under that version. States, grants, backups, master rotation and
 // erasure therefore need no special case for objects, and even a device that can neither import nor export keys can serve objects.
 
-// Actions on KMIP objects. A client's Revoke is ActionRevoke.
+// These are the actions on KMIP objects. KMIP's Revoke operation is not listed, because it uses the general ActionRevoke.
 const (
 	OpFetch             Action = "key.kmip-get"
 	OpObjectEncrypt     Action = "key.kmip-encrypt"
@@ -33,28 +33,28 @@ const ObjectAlgorithm = "aes-256-gcm"
 
 // Limits of KMIP objects.
 const (
-	MaxObjectBytes     = 16 << 10 // of the secret: MySQL's keyring stores no larger one
-	MaxAttributes      = 64       // of one object
-	MaxAttributesBytes = 8 << 10  // of their names and values together
+	MaxObjectBytes     = 16 << 10 // the size of an object's secret; MySQL's keyring stores no larger secret
+	MaxAttributes      = 64       // the number of attributes of one object
+	MaxAttributesBytes = 8 << 10  // the total size of the names and values of one object's attributes
 
-	sealedOverhead = 32 // the longest nonce and the tag
+	sealedOverhead = 32 // the most bytes that encryption adds to a secret: the longest nonce plus the tag
 )
 
 // ObjectType is KMIP's Object Type.
 type ObjectType uint32
 
-// The types that can be stored.
+// These are the object types that the cluster can store.
 const (
 	SymmetricKey ObjectType = 2
 	SecretData   ObjectType = 7
 )
 
-// String is the type as commands and the lifecycle log name it.
+// String returns the name of the type that commands and the lifecycle log use.
 func (t ObjectType) String() string {
 	return map[ObjectType]string{SymmetricKey: "symmetric-key", SecretData: "secret-data"}[t]
 }
 
-// Content says what an object's secret is, in the numbers of KMIP 1.4 §9.1.3. It never changes.
+// Content describes an object's secret, using the numeric codes of KMIP 1.4 §9.1.3. An object's Content never changes.
 type Content struct {
 	Type       ObjectType `cbor:"1,keyasint,omitempty"`
 	Format     uint32     `cbor:"2,keyasint,omitempty"` // Key Format Type
@@ -64,27 +64,28 @@ type Content struct {
 	SecretType uint32     `cbor:"6,keyasint,omitempty"` // Secret Data Type
 }
 
-// Object holds the extra fields of a key that is a KMIP object. States share the record, so it is replaced and never modified.
+// Object holds the extra fields of a key that is a KMIP object. Several copies of the State may point to the same Object, so code must
+// replace it and never modify it.
 type Object struct {
 	Content   `cbor:"1,keyasint,omitzero"`
 	Sealed    []byte `cbor:"2,keyasint,omitempty"` // the secret, encrypted with version 1 of the key
-	LongNonce bool   `cbor:"3,keyasint,omitempty"` // of Sealed
-	// Digest is the SHA-256 of a secret that the cluster generated. A registered secret has no digest, because it may be a guessable
-	// password.
+	LongNonce bool   `cbor:"3,keyasint,omitempty"` // true if Sealed was encrypted with a 16-byte nonce
+	// Digest is the SHA-256 of the secret, if the cluster generated the secret. A secret that a client supplied has no digest, because it
+	// may be a password, which could be guessed from its hash.
 	Digest     []byte      `cbor:"4,keyasint,omitempty"`
 	Registered bool        `cbor:"5,keyasint,omitempty"` // a client supplied the secret
 	Attributes []Attribute `cbor:"6,keyasint,omitempty"`
-	// ActivateAt and DeactivateAt decide only the state that clients see: see Key.ObjectState.
+	// ActivateAt and DeactivateAt affect only the state that KMIP clients see, and not the state of the key's version: see Key.ObjectState.
 	ActivateAt   Time `cbor:"7,keyasint,omitempty"`
 	DeactivateAt Time `cbor:"8,keyasint,omitempty"`
 
-	// The cluster sets the rest.
-	DestroyedAt Time   `cbor:"9,keyasint,omitempty"` // by a client; the material stays
+	// The cluster sets the remaining fields; clients cannot supply them.
+	DestroyedAt Time   `cbor:"9,keyasint,omitempty"` // when a client destroyed the object; its key material still exists
 	ChangedAt   Time   `cbor:"10,keyasint,omitempty"`
-	Revision    uint64 `cbor:"11,keyasint,omitempty"` // index of the last change of this record
+	Revision    uint64 `cbor:"11,keyasint,omitempty"` // the log index of the last change to this Object
 	Replaces    KeyID  `cbor:"12,keyasint,omitempty"`
 	ReplacedBy  KeyID  `cbor:"13,keyasint,omitempty"`
-	Hidden      bool   `cbor:"30,keyasint,omitempty" level:"3"` // an officer, and not a client, has set DestroyedAt
+	Hidden      bool   `cbor:"30,keyasint,omitempty" level:"3"` // true if DestroyedAt was set because an officer hid the object
 
 	// Identifier and InitialAt are the values that an imported object had on its former server: see ImportObject.
 	Identifier string `cbor:"31,keyasint,omitempty" level:"3"`
@@ -94,13 +95,13 @@ type Object struct {
 // Attribute is one instance of an attribute that a client has set. Only transport/kmip interprets it.
 type Attribute struct {
 	Name  string `cbor:"1,keyasint,omitempty"`
-	Index uint32 `cbor:"2,keyasint,omitempty"` // tells instances of one name apart
+	Index uint32 `cbor:"2,keyasint,omitempty"` // distinguishes attributes that have the same name
 	Type  uint32 `cbor:"3,keyasint,omitempty"` // TTLV item type
-	Value []byte `cbor:"4,keyasint,omitempty"` // TTLV item value; of AttributeName, the text of the name
-	URI   bool   `cbor:"5,keyasint,omitempty"` // the Name Type of AttributeName
+	Value []byte `cbor:"4,keyasint,omitempty"` // TTLV item value; for a Name attribute, only the text of the name
+	URI   bool   `cbor:"5,keyasint,omitempty"` // for a Name attribute: true if its Name Type is URI
 }
 
-// The attributes by which objects are found without a scan.
+// These attributes are indexed, so a search by one of them need not scan all objects.
 const (
 	AttributeName  = "Name"
 	AttributeGroup = "Object Group"
@@ -137,8 +138,11 @@ func validAttributes(all []Attribute) error {
 	return nil
 }
 
-// ObjectState returns an object's own state at the given time. Clients see ShownState instead. The key's version is active from the
-// beginning, because some databases never activate their keys, and only an active version can be suspended.
+// ObjectState returns an object's KMIP state at the given time, ignoring suspensions, lockdowns and holds. Clients see ShownState, which
+// takes those into account.
+//
+// The KMIP state can differ from the state of the key's version. The version is active from its creation, because some databases never
+// activate their keys, and only an active version can be suspended.
 func (k *Key) ObjectState(now Time) KeyState {
 	v, o := k.PrimaryVersion(), k.Object
 	reached := func(t Time) bool { return !t.IsZero() && !t.After(now) }
@@ -155,8 +159,9 @@ func (k *Key) ObjectState(now Time) KeyState {
 	return StateActive
 }
 
-// ShownState is the state that clients see. KMIP has no suspended state, and a database that polls must not see Active for an object
-// that it can no longer fetch. So an active object shows as deactivated while it is suspended, locked down or held.
+// ShownState returns the state that KMIP clients see for an object. An active object is shown as deactivated while it is suspended, locked
+// down or held. KMIP has no suspended state, and a database that polls the state must not see Active for an object that it can no longer
+// fetch.
 func (s *State) ShownState(k *Key, now Time) KeyState {
 	state := k.ObjectState(now)
 	if state == StateActive && s.isObjectStopped(k) {
@@ -187,8 +192,10 @@ func (k Key) errObjectIsFixed() error {
 		"its client replaces it, and you can suspend it", k.Name)
 }
 
-// The index of objects has an entry for each term of each object that clients can find. An entry is the term followed by the key's
-// name. A term is a hash, so that all terms have the same length whatever clients put into their names.
+// termSize is the length of a term in the index of KMIP objects. A term is a hash of something that clients can search for, such as a name.
+// Hashing gives all terms the same length, whatever clients put into their names.
+//
+// For each object that clients can find, the index has one entry per term. The entry is the term followed by the name of the object's key.
 const termSize = 16
 
 var everyObject = strings.Repeat("\x00", termSize)
@@ -200,13 +207,13 @@ func (a Attribute) term() string {
 	return string(sum[:termSize])
 }
 
-// scheduledTerm returns the term under which a name is indexed while its object awaits destruction, so that ordinary searches do not
-// find the object.
+// scheduledTerm converts the index term of an object's name into the term that is used while the object is scheduled for destruction.
+// Ordinary searches do not use that term, so they do not find the object.
 func scheduledTerm(term string) string {
 	return Attribute{Name: "Scheduled", Value: []byte(term)}.term()
 }
 
-// objectTerms lists the terms under which the index has a key.
+// objectTerms returns the terms under which the key is listed in the index of KMIP objects. It returns none for other keys.
 func (k *Key) objectTerms() (terms []string) {
 	switch {
 	case k.isLocatable():
@@ -229,12 +236,13 @@ func (k *Key) objectTerms() (terms []string) {
 	return terms
 }
 
-// isLocatable reports whether Locate returns the key: it is an object that is not hidden, destroyed, or scheduled for destruction.
+// isLocatable reports whether KMIP's Locate operation can find the key. The key must be a KMIP object that is not hidden, destroyed, or
+// scheduled for destruction.
 func (k *Key) isLocatable() bool {
 	return k.Object != nil && k.Object.DestroyedAt.IsZero() && k.hasMaterial() && !k.PrimaryVersion().State.Doomed()
 }
 
-// indexObject adds a key's entries to the index, or removes them if by is negative.
+// indexObject adds the key's entries to the index of KMIP objects. If the argument by is negative, it removes them instead.
 func (k *Key) indexObject(s *State, by int) {
 	for _, term := range k.objectTerms() {
 		if by < 0 {
@@ -247,13 +255,13 @@ func (k *Key) indexObject(s *State, by int) {
 
 // ObjectFilter selects objects. A zero field matches every object.
 type ObjectFilter struct {
-	ID              KeyID // see Key.ObjectIdentifier
+	ID              KeyID // is compared with Key.ObjectIdentifier
 	Type            ObjectType
 	Algorithm, Bits uint32
-	UsageMask       uint32 // all of these bits
+	UsageMask       uint32 // the object's usage mask must have all of these bits
 	State           KeyState
-	From, Until     Time        // of the creation, both included
-	Attributes      []Attribute // each of these values, at any index
+	From, Until     Time        // the object must have been created in this range, which includes both ends
+	Attributes      []Attribute // the object must have each of these values; Attribute.Index is ignored
 }
 
 func (f ObjectFilter) matches(s *State, k *Key, now Time) bool {
@@ -269,7 +277,8 @@ func unsetOr[T comparable](want, have T) bool {
 	return want == unset || want == have
 }
 
-// term returns the most selective index term that every matching object has.
+// term chooses the index term to search for this filter. It prefers a name, which matches the fewest objects, and then a group. If the
+// filter has neither, it returns the term that lists every object.
 func (f ObjectFilter) term() string {
 	for _, name := range []string{AttributeName, AttributeGroup} {
 		if i := slices.IndexFunc(f.Attributes, func(a Attribute) bool { return a.Name == name }); i >= 0 {
@@ -279,15 +288,15 @@ func (f ObjectFilter) term() string {
 	return everyObject
 }
 
-// Objects returns the objects at or below a path that match the filter at the given time, sorted by name. It includes only objects
-// that Locate returns. If the filter has a name or a group, only the objects with that attribute are examined. The records must not
-// be modified.
+// Objects returns the KMIP objects in a folder and its subfolders that match the filter at the given time, sorted by name. It leaves out
+// objects that are hidden, destroyed or scheduled for destruction, as KMIP's Locate does. If the filter has a name or a group, only the
+// objects with that attribute are examined. The results must not be modified.
 func (s *State) Objects(folder Scope, f ObjectFilter, now Time) (found []*Key) {
 	return s.objectsWith(f.term(), folder, f, now)
 }
 
-// ScheduledObjects returns the objects that a filter with a name would choose if they did not await destruction. It ignores the
-// filter's state, because such an object had to be deactivated.
+// ScheduledObjects is like Objects, but finds the objects that are scheduled for destruction. The filter must include a name. The filter's
+// State is ignored, because every such object had to be deactivated before its destruction could be scheduled.
 func (s *State) ScheduledObjects(folder Scope, f ObjectFilter, now Time) []*Key {
 	f.State = StateUnknown
 	return s.objectsWith(scheduledTerm(f.term()), folder, f, now)

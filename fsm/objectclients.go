@@ -7,23 +7,24 @@ import (
 )
 
 const (
-	// MaxApplianceLife bounds the certificate of a device that cannot renew it. It can be revoked at any time, like any other.
+	// MaxApplianceLife is the longest validity of a certificate for an appliance that cannot renew its certificate. Such a certificate can
+	// still be revoked at any time, like any other.
 	MaxApplianceLife = 3650 * 24 * time.Hour
-	// MaxClientAddresses bounds the addresses that are told apart for one certificate.
+	// MaxClientAddresses is how many client IP addresses are recorded individually for one certificate.
 	MaxClientAddresses = 16
 
-	// otherAddresses stands for all addresses beyond MaxClientAddresses. It is never removed, so the certificate counts as in use
-	// until it is revoked.
+	// otherAddresses is recorded in place of an address once a certificate has MaxClientAddresses addresses. This entry is never removed,
+	// so the certificate then counts as in use until it is revoked.
 	otherAddresses = "others"
 )
 
-// RecordClientAddress records that a machine has a certificate. Database replicas share copies of one certificate, and often only the
-// primary renews it. A database may call only when it starts, so the state has to remember which machines still hold the old
-// certificate.
+// RecordClientAddress records that the machine at an IP address has presented a certificate. The cluster uses this to know which machines
+// still hold an old certificate. Database replicas share copies of one certificate, and often only the primary renews it. Recent calls
+// would not reveal the others, because a database may call only when it starts.
 //
-// When an address first presents a certificate, the address is removed from the holder's certificates that expire sooner. If the
-// address then presents such an older certificate again, it stays recorded for that certificate, because several machines may share
-// the address.
+// When an address first presents a certificate, the machine is assumed to have replaced its older certificates. The address is therefore
+// removed from the same identity's certificates that expire sooner. If the address later presents such an older certificate again, it stays
+// recorded for that certificate, because several machines may share the address.
 type RecordClientAddress struct {
 	Serial  string `cbor:"1,keyasint,omitempty"`
 	Address string `cbor:"2,keyasint,omitempty"` // an IP address
@@ -55,15 +56,16 @@ func (c RecordClientAddress) apply(x *execution) error {
 		i := slices.Index(old.Addresses, c.Address)
 		if i >= 0 && old.Role == shown.Role && old.Name == shown.Name && old.NotAfter.Before(shown.NotAfter) {
 			left := *old
-			left.Addresses = append([]string(nil), slices.Concat(old.Addresses[:i], old.Addresses[i+1:])...) // nil if empty, as when decoded
+			// Appending to nil gives nil for an empty list, which is also what decoding a snapshot gives.
+			left.Addresses = append([]string(nil), slices.Concat(old.Addresses[:i], old.Addresses[i+1:])...)
 			x.state.certificates.Set(left.Serial, &left)
 		}
 	}
 	return nil
 }
 
-// CertificatesInUse returns the KMIP clients' certificates that expire by the given time, although a machine still holds them.
-// Expired certificates are included until they are revoked. The records must not be modified.
+// CertificatesInUse returns the certificates of KMIP clients that some machine still holds, and that expire at or before the given time. A
+// certificate that has already expired is included until it is revoked. The results must not be modified.
 func (s *State) CertificatesInUse(by Time) (found []*Certificate) {
 	clients := s.objectClients()
 	s.certificates.Scan(func(_ string, c *Certificate) bool {
@@ -75,9 +77,11 @@ func (s *State) CertificatesInUse(by Time) (found []*Certificate) {
 	return found
 }
 
-// ObjectClientsEnding returns the KMIP clients with a certificate that expires by the given time, and that either was neither renewed
-// nor revoked, or is still in use. Each issued certificate counts separately, because replicas share a name. A client whose
-// certificates have all expired stays listed.
+// ObjectClientsEnding returns the KMIP clients that are about to lose access because a certificate expires at or before the time by. A
+// certificate counts if it was neither renewed nor revoked, or if a machine still uses it.
+//
+// Each issued certificate is considered separately, because database replicas share one name. A client stays in the list after all its
+// certificates have expired.
 func (s *State) ObjectClientsEnding(now, by Time) (ending []Who) {
 	for _, c := range s.ObjectCertificatesEnding(now, by) {
 		ending = append(ending, WhoOf(ActorOf(s.cluster.ID, c.Role, c.Name)))
@@ -86,8 +90,8 @@ func (s *State) ObjectClientsEnding(now, by Time) (ending []Who) {
 	return slices.Compact(ending)
 }
 
-// ObjectCertificatesEnding returns the certificates for which ObjectClientsEnding lists a client. They are in no order, and a
-// certificate may appear twice.
+// ObjectCertificatesEnding returns the expiring certificates of KMIP clients, chosen as ObjectClientsEnding describes. They are in no
+// order, and a certificate may appear twice.
 func (s *State) ObjectCertificatesEnding(now, by Time) []*Certificate {
 	clients := s.objectClients()
 	type line struct {
@@ -114,7 +118,8 @@ func (s *State) ObjectCertificatesEnding(now, by Time) []*Certificate {
 	return ending
 }
 
-// objectClients returns the identities whose grants name a use of objects, or whose role allows fetching on a path that has objects.
+// objectClients returns the identities that count as KMIP clients. An identity counts if one of its grants explicitly lists an operation on
+// KMIP objects. It also counts if a role allows it to fetch objects on a path where objects exist.
 func (s *State) objectClients() map[Who]bool {
 	clients := map[Who]bool{}
 	for _, g := range s.Access().Grants() {

@@ -21,8 +21,9 @@ func (c CreateObject) key() KeyName {
 
 func (c CreateObject) concerns(_ *State, r *Resource) { r.Key, r.Class = nil, ClassStandard }
 
-// dated ignores the activation date, because that date does not affect a Get. A database that sends an activation date therefore need
-// not wait for good clocks.
+// dated reports whether the command plans a date, in which case the node that proposes it needs a reliable clock. Only the deactivation
+// date counts, because the activation date does not affect KMIP's Get. A database that sends only an activation date therefore need not
+// wait for reliable clocks.
 func (c CreateObject) dated() bool { return !c.Object.DeactivateAt.IsZero() }
 
 func (c CreateObject) apply(x *execution) error {
@@ -56,8 +57,8 @@ func validObjectDates(dates ...Time) error {
 	return nil
 }
 
-// add stores an object that has passed its checks. The object takes its class and labels from replaced, which has no id if the object
-// replaces no key.
+// add stores a new object, which the caller has already validated. The object takes its class and labels from replaced, the key that it
+// replaces, except for the label "users". If it replaces no key, the caller passes a Key that has a class but no id.
 func (c CreateObject) add(x *execution, replaced Key) {
 	o := c.Object
 	o.DestroyedAt, o.ChangedAt, o.Revision, o.Replaces, o.ReplacedBy = 0, x.state.now, x.index, replaced.ID, ""
@@ -75,7 +76,8 @@ func (c CreateObject) add(x *execution, replaced Key) {
 	k.addVersion(x, c.Material, 0, x.deed.Action, origin{}, detail)
 }
 
-// nilIfEmpty returns nil for an empty list, because that is how the list comes back from a snapshot.
+// nilIfEmpty returns nil for an empty list. An empty list becomes nil when it is read from a snapshot, and the state must be the same on
+// every node.
 func nilIfEmpty(all []Attribute) []Attribute {
 	if len(all) == 0 {
 		return nil
@@ -83,7 +85,8 @@ func nilIfEmpty(all []Attribute) []Attribute {
 	return all
 }
 
-// namesDetail formats the names by which clients know an object for an event, so that the log still has them when the object is gone.
+// namesDetail formats an object's Name attributes for an event's detail. Clients know the object by these names, so the log must still show
+// them after the object is gone.
 func namesDetail(all []Attribute) (detail string) {
 	for _, a := range all {
 		if a.Name == AttributeName {
@@ -93,7 +96,7 @@ func namesDetail(all []Attribute) (detail string) {
 	return detail
 }
 
-// findObject finds an object that still has its material.
+// findObject returns the key of a KMIP object. It returns an error if the key is not an object, or if its key material is gone.
 func (x *execution) findObject(name KeyName) (Key, error) {
 	k, err := x.findKey(name)
 	switch {
@@ -107,7 +110,8 @@ func (x *execution) findObject(name KeyName) (Key, error) {
 	return k, nil
 }
 
-// findVisible finds an object that clients can see. revision is that of the object as the caller read it; 0: any.
+// findVisible is like findObject, but also refuses an object that a client has destroyed or an officer has hidden. If revision is not 0, it
+// is the revision that the caller last read, and the object is refused if it has changed since.
 func (x *execution) findVisible(name KeyName, revision uint64) (Key, error) {
 	k, err := x.findObject(name)
 	switch {
@@ -123,7 +127,7 @@ func (x *execution) findVisible(name KeyName, revision uint64) (Key, error) {
 	return k, nil
 }
 
-// putObject stores the key with a new record of its object, and emits the event.
+// putObject replaces the key's Object with o, stores the key, and emits the event e.
 func (k Key) putObject(x *execution, o Object, e Event) {
 	o.ChangedAt, o.Revision, o.Attributes = x.state.now, x.index, nilIfEmpty(o.Attributes)
 	k.Object, k.Revision = &o, x.index
@@ -133,11 +137,11 @@ func (k Key) putObject(x *execution, o Object, e Event) {
 	x.emit(e)
 }
 
-// RekeyObject creates an object that replaces an old object, and removes the old object's names. The old object keeps its bytes and
-// its state.
+// RekeyObject creates a new object to replace an old object, and removes the old object's Name attributes. The old object keeps its secret
+// and its state.
 type RekeyObject struct {
-	Name     KeyName      `cbor:"1,keyasint,omitempty"` // of the old object
-	Revision uint64       `cbor:"2,keyasint,omitempty"` // of the old object, from which the attributes were copied
+	Name     KeyName      `cbor:"1,keyasint,omitempty"` // the key of the object to replace
+	Revision uint64       `cbor:"2,keyasint,omitempty"` // the revision of the old object from which Next's attributes were copied
 	Next     CreateObject `cbor:"3,keyasint,omitzero"`
 }
 
@@ -146,7 +150,7 @@ func (c RekeyObject) dated() bool  { return c.Next.dated() }
 
 func (c RekeyObject) concerns(_ *State, r *Resource) { r.Also = []Action{ActionUpdateObject} }
 
-// Folder returns the path above a key, or "" if the key is in no folder.
+// Folder returns the part of a key's name before the last slash, or "" if the key is in no folder.
 func (n KeyName) Folder() string { return string(n[:max(0, strings.LastIndexByte(string(n), '/'))]) }
 
 func (c RekeyObject) apply(x *execution) error {
@@ -156,7 +160,7 @@ func (c RekeyObject) apply(x *execution) error {
 		return err
 	case c.Next.Folder != c.Name.Folder():
 		return invalid("a replacement belongs in the folder of the object that it replaces")
-	case x.state.isObjectStopped(&old): // a replacement would make the stopped object's name work again
+	case x.state.isObjectStopped(&old): // clients could otherwise get a working object under the stopped object's name
 		return refuse(CodeState, "object %s is suspended or held, and cannot be replaced until an officer lifts that", c.Name)
 	}
 	var had []Attribute
@@ -167,7 +171,7 @@ func (c RekeyObject) apply(x *execution) error {
 	if err := cmp.Or(c.Next.check(x, old.Class), unique, x.demand(old.Class, ActionOf(RotateKey{}))); err != nil {
 		return err
 	}
-	if err := x.restrictAll(); err != nil { // it changes two keys
+	if err := x.restrictAll(); err != nil { // a barrier for one key is not enough, because two keys change
 		return err
 	}
 	o := *old.Object
@@ -178,20 +182,21 @@ func (c RekeyObject) apply(x *execution) error {
 	return nil
 }
 
-// UpdateObject replaces what clients can set of an object.
+// UpdateObject replaces the fields of a KMIP object that clients can set: its attributes and its dates.
 type UpdateObject struct {
 	Name         KeyName     `cbor:"1,keyasint,omitempty"`
-	Revision     uint64      `cbor:"2,keyasint,omitempty"` // of the object as the caller read it; 0: any
+	Revision     uint64      `cbor:"2,keyasint,omitempty"` // the revision that the caller last read; 0 skips the check
 	Attributes   []Attribute `cbor:"3,keyasint,omitempty"`
 	ActivateAt   Time        `cbor:"4,keyasint,omitempty"`
 	DeactivateAt Time        `cbor:"5,keyasint,omitempty"`
-	Activate     bool        `cbor:"6,keyasint,omitempty"` // now, whatever ActivateAt says
+	Activate     bool        `cbor:"6,keyasint,omitempty"` // activates the object now, and overrides ActivateAt
 }
 
 func (c UpdateObject) key() KeyName { return c.Name }
 func (c UpdateObject) dated() bool  { return !c.DeactivateAt.IsZero() }
 
-// grows is false for an activation, which must not wait for disk space.
+// grows reports whether the command counts as enlarging the state. An activation does not count, because it must work even when disk space
+// is short.
 func (c UpdateObject) grows(*State) bool { return !c.Activate }
 
 func (c UpdateObject) apply(x *execution) error {
@@ -224,8 +229,8 @@ func (c UpdateObject) apply(x *execution) error {
 	return nil
 }
 
-// describeChanges describes an update for the log. It shows only the values of Name attributes, because a client may put anything that it
-// knows into the other attributes.
+// describeChanges describes an update of an object for the lifecycle log. It lists which attributes changed, but shows values only for Name
+// attributes, because a client may put anything, even secrets, into the other attributes.
 func (o Object) describeChanges(was Object) string {
 	var changed []string
 	for _, a := range slices.Concat(o.Attributes, was.Attributes) {
@@ -252,14 +257,15 @@ func (o Object) describeChanges(was Object) string {
 // DestroyObject hides an object from clients. Its material stays until the key is destroyed, because old backups of a database may need it.
 type DestroyObject struct {
 	Name KeyName `cbor:"1,keyasint,omitempty"`
-	// Hide is an officer's form of the command, which also applies to an active object.
+	// Hide is set when an officer hides the object. Unlike a client's Destroy, hiding also works on an active object.
 	Hide   bool   `cbor:"2,keyasint,omitempty" level:"3"`
 	Reason string `cbor:"3,keyasint,omitempty" level:"3"`
 }
 
 func (c DestroyObject) key() KeyName { return c.Name }
 
-// concerns also requires the right to suspend in order to hide an object, because hiding stops an object that is in use.
+// concerns adds a requirement for authorisation: to hide an object, the caller also needs the right to suspend keys. Hiding can stop an
+// object that is in use.
 func (c DestroyObject) concerns(_ *State, r *Resource) {
 	if c.Hide {
 		r.Also = []Action{ActionSuspend}
@@ -272,7 +278,7 @@ func (c DestroyObject) apply(x *execution) error {
 		return err
 	}
 	state := k.ObjectState(x.state.now)
-	if state == StateActive && !x.alone && !c.Hide { // KMIP 1.4 §4.21
+	if state == StateActive && !x.alone && !c.Hide { // KMIP 1.4 §4.21 forbids destroying an active object
 		return refuse(CodeState, "object %s is active: revoke it before you destroy it", c.Name)
 	}
 	if err := ValidReason(c.Reason); err != nil {
@@ -310,7 +316,8 @@ func (c RestoreObject) apply(x *execution) error {
 	if k.Object.DestroyedAt.IsZero() {
 		return refuse(CodeState, "object %s was not destroyed by a client, so there is nothing to restore", c.Name)
 	}
-	if !k.PrimaryVersion().State.Doomed() { // otherwise the names are checked when the destruction is cancelled
+	// If the key is scheduled for destruction, its names are checked later, when the destruction is cancelled.
+	if !k.PrimaryVersion().State.Doomed() {
 		err = x.checkNamesUnique(k.Name, k.Object.Attributes, nil)
 	}
 	if err := cmp.Or(err, ValidReason(c.Reason), x.demand(k.Class, x.deed.Action)); err != nil {

@@ -6,25 +6,28 @@ import (
 	"strings"
 )
 
-// ImportObject stores an object of another KMIP server under the identifier that its clients remember. Its key is named
-// FOLDER/IDENTIFIER and has an id of its own, because two servers may have given out the same identifier.
+// ImportObject stores an object that comes from another KMIP server. The object keeps the identifier that it had there, because its clients
+// remember that identifier. The object's key is named FOLDER/IDENTIFIER. It gets a new key id, because two servers may have given out the
+// same identifier.
 type ImportObject struct {
-	New CreateObject `cbor:"1,keyasint,omitzero"` // with Object.Identifier
-	// Ended is StateDeactivated or StateCompromised, or zero. The object's dates tell pre-active from active.
+	New CreateObject `cbor:"1,keyasint,omitzero"` // New.Object.Identifier must be set
+	// Ended is StateDeactivated or StateCompromised if the object is imported in that state. Otherwise it is zero, and the object's dates
+	// decide whether it is pre-active or active.
 	Ended KeyState `cbor:"2,keyasint,omitempty"`
 }
 
 func (c ImportObject) key() KeyName { return c.New.key() }
 func (c ImportObject) dated() bool  { return c.New.dated() }
 
-// concerns also requires the right to create objects, so that an import cannot bypass a deny rule for creation.
+// concerns adds a requirement for authorisation: the caller also needs the right to create objects. Otherwise an import could bypass a deny
+// rule for creating objects.
 func (c ImportObject) concerns(s *State, r *Resource) {
 	c.New.concerns(s, r)
 	r.Also = []Action{ActionCreateObject}
 }
 
-// requested returns the command without the fields that differ in each attempt. The secret may be a password, so approvers get no
-// hash of it.
+// requested returns the command as it is stored in an approval request. It clears the fields that differ each time the command is sent,
+// including the encrypted secret. Approvers do not even get a hash of the secret, because the secret may be a password.
 func (c ImportObject) requested() Command {
 	c.New.ID, c.New.Material, c.New.Object.Sealed, c.New.Object.LongNonce = "", Material{}, nil, false
 	return c
@@ -61,16 +64,17 @@ func (c ImportObject) apply(x *execution) error {
 // ObjectIdentifier is the Unique Identifier by which clients know an object.
 func (k *Key) ObjectIdentifier() string { return cmp.Or(k.Object.Identifier, string(k.ID)) }
 
-// ObjectInitialDate is when an object was created, here or on the server from which it was imported.
+// ObjectInitialDate returns when an object was created. For an imported object, that is when its former server created it.
 func (k *Key) ObjectInitialDate() Time { return cmp.Or(k.Object.InitialAt, k.CreatedAt) }
 
-// identifierTerm is the term of an imported identifier in the index of objects.
+// identifierTerm returns the term under which the index of KMIP objects lists an imported object's identifier.
 func identifierTerm(identifier string) string {
 	return Attribute{Name: "Unique Identifier", Value: []byte(identifier)}.term()
 }
 
-// ImportedObjects returns the objects that were imported under an identifier. If the folder itself has such an object, only that
-// object is returned. Objects in folders below it are found only while Locate returns them. The records must not be modified.
+// ImportedObjects returns the objects in a folder and its subfolders that were imported with the given identifier. If the folder itself has
+// such an object, only that object is returned. An object in a subfolder is returned only if KMIP's Locate can find it (see isLocatable).
+// The results must not be modified.
 func (s *State) ImportedObjects(folder Scope, identifier string) (found []*Key) {
 	if own := s.KeyRecord(KeyName(string(folder) + "/" + identifier)); own != nil && own.Object != nil && own.Object.Identifier == identifier {
 		return []*Key{own}
@@ -88,7 +92,8 @@ func (s *State) ImportedObjects(folder Scope, identifier string) (found []*Key) 
 	return found
 }
 
-// FitsDates reports whether an imported object can be in the state at a time, with these dates. A zero date is absent.
+// FitsDates reports whether the state s is consistent with an imported object's activation and deactivation dates at the time now. A zero
+// date means that the object has no such date.
 func (s KeyState) FitsDates(activate, deactivate, now Time) bool {
 	reached := func(t Time) bool { return !t.IsZero() && !t.After(now) }
 	return (s != StatePreActive || !reached(activate)) && (s != StateActive || !activate.After(now) && !reached(deactivate))

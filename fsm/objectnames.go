@@ -8,13 +8,17 @@ import (
 	"strings"
 )
 
-// A database that finds two objects under its key's name may refuse to use either. Only objects that Locate returns hold a name, so
-// every command that gives an object a name, or makes Locate return it again, calls checkNamesUnique.
+// This file lets a folder require unique names for its KMIP objects. A database that finds two objects with its key's name may refuse to
+// use either.
+//
+// An object occupies a name only while KMIP's Locate can find the object. checkNamesUnique must therefore be called by every command that
+// gives an object a name, and by every command that makes Locate find an object again.
 
 // MaxObjectFolders bounds the folders that demand unique names.
 const MaxObjectFolders = 10_000
 
-// uniqueFolder marks a folder in which, together with the folders below it, no object may take the name of another.
+// uniqueFolder records that a folder requires unique names. No two KMIP objects in the folder and its subfolders may be given the same
+// name.
 type uniqueFolder struct {
 	Folder string `cbor:"1,keyasint,omitempty" level:"3"`
 }
@@ -56,7 +60,8 @@ func (c SetObjectFolder) apply(x *execution) error {
 	return nil
 }
 
-// namesakes yields the objects at or below a folder that Locate returns for an attribute, skipping the key named except.
+// namesakes yields the objects in a folder and its subfolders that KMIP's Locate would find for the attribute a. The parameter except names
+// a key to leave out.
 func (s *State) namesakes(folder string, a Attribute, except KeyName) iter.Seq[*Key] {
 	return func(yield func(*Key) bool) {
 		prefix := a.term() + folder + "/"
@@ -66,8 +71,9 @@ func (s *State) namesakes(folder string, a Attribute, except KeyName) iter.Seq[*
 	}
 }
 
-// checkNamesUnique refuses a name that an object gains, if its folder demands unique names and another object has that name. has holds
-// the object's new attributes, and had holds the attributes under which Locate returns it already.
+// checkNamesUnique refuses to give an object a name that another object already has, if the object's folder requires unique names. The
+// parameter has holds the object's attributes after the command. The parameter had holds the attributes by which Locate finds the object
+// now; names among them are not checked again.
 func (x *execution) checkNamesUnique(name KeyName, has, had []Attribute) error {
 	folder := x.state.UniqueNamesIn(name.Folder())
 	for _, a := range has {
@@ -82,7 +88,8 @@ func (x *execution) checkNamesUnique(name KeyName, has, had []Attribute) error {
 	return nil
 }
 
-// SharesName reports whether Locate returns both this object and another object with the same name in the same folder.
+// SharesName reports whether another KMIP object in the same folder has the same name as this object. Only objects that Locate can find are
+// considered.
 func (s *State) SharesName(k *Key) bool {
 	if !k.isLocatable() {
 		return false
@@ -100,7 +107,7 @@ func (s *State) SharesName(k *Key) bool {
 	return false
 }
 
-// FoldersWithDuplicates lists the folders that have an object for which SharesName holds. It looks at every object.
+// FoldersWithDuplicates returns the folders in which two KMIP objects have the same name (see SharesName). It scans every object.
 func (s *State) FoldersWithDuplicates() []string {
 	var found []string
 	s.objects.Ascend(everyObject, func(entry string, k *Key) bool {
@@ -116,8 +123,8 @@ func (s *State) FoldersWithDuplicates() []string {
 	return slices.Compact(found)
 }
 
-// RenameObject replaces all names of an object with a single name. It also applies to an object that Locate does not return, so that
-// such an object can come back after another object has taken its name.
+// RenameObject replaces all names of a KMIP object with a single name. It also works on an object that Locate cannot find, such as a hidden
+// object. Renaming lets such an object be restored even if another object has taken its name in the meantime.
 type RenameObject struct {
 	Name   KeyName `cbor:"1,keyasint,omitempty"`
 	To     string  `cbor:"2,keyasint,omitempty"`
@@ -148,9 +155,10 @@ func (c RenameObject) apply(x *execution) error {
 	return nil
 }
 
-// renamedAttributes returns the object's next attributes. An officer never creates a duplicate, whatever the folder allows.
+// renamedAttributes returns the attributes that the object will have after the renaming. It refuses a name that another object has, even if
+// the folder does not require unique names.
 func (c RenameObject) renamedAttributes(s *State, k *Key) ([]Attribute, error) {
-	const text = 7 // TTLV item type
+	const text = 7 // the TTLV item type of a text string
 	name := Attribute{Name: AttributeName, Type: text, Value: []byte(c.To)}
 	if c.To == "" {
 		return nil, invalid("the new name cannot be empty")
@@ -162,8 +170,8 @@ func (c RenameObject) renamedAttributes(s *State, k *Key) ([]Attribute, error) {
 	return all, cmp.Or(validText("the new name", c.To, MaxAttributesBytes), ValidReason(c.Reason), validAttributes(all))
 }
 
-// AtLevel returns the command that renames the object at the state's feature level. Below the level of RenameObject, that command is
-// a client's UpdateObject, which needs a client's right.
+// AtLevel returns the command to propose for renaming the object at the cluster's feature level. Below objectRepairLevel, RenameObject does
+// not exist, so it returns an equivalent UpdateObject. The caller then needs the right that a KMIP client needs to update the object.
 func (c RenameObject) AtLevel(s *State) (Command, Result) {
 	k := s.KeyRecord(c.Name)
 	if s.FeatureLevel() >= objectRepairLevel || k == nil || k.Object == nil {
@@ -177,8 +185,8 @@ func (c RenameObject) AtLevel(s *State) (Command, Result) {
 	return UpdateObject{Name: c.Name, Revision: o.Revision, Attributes: all, ActivateAt: o.ActivateAt, DeactivateAt: o.DeactivateAt}, Result{}
 }
 
-// HideObject returns the command by which an officer hides an object in this state. Below the level of DestroyObject.Hide that is a
-// client's Destroy, which refuses an active object and records no reason.
+// HideObject returns the command to propose when an officer hides an object. Below objectRepairLevel, DestroyObject.Hide does not exist, so
+// it returns the command for a client's Destroy. That command refuses an active object, and records no reason.
 func (s *State) HideObject(name KeyName, reason string) DestroyObject {
 	if s.FeatureLevel() < objectRepairLevel {
 		return DestroyObject{Name: name}
@@ -186,7 +194,8 @@ func (s *State) HideObject(name KeyName, reason string) DestroyObject {
 	return DestroyObject{Name: name, Hide: true, Reason: reason}
 }
 
-// checkObject refuses to cancel a destruction if that would bring a duplicate name into a folder that forbids it.
+// checkObject refuses to cancel the destruction of a KMIP object if another object has taken its name, and the folder requires unique
+// names.
 func (c ChangeKey) checkObject(x *execution, k Key) error {
 	if c.Action != ActionCancelDestroy || k.Object == nil || !k.Object.DestroyedAt.IsZero() {
 		return nil
@@ -194,9 +203,9 @@ func (c ChangeKey) checkObject(x *execution, k Key) error {
 	return x.checkNamesUnique(k.Name, k.Object.Attributes, nil)
 }
 
-// reactivateObject returns an object's version with its deactivation undone when its destruction is cancelled, because the destruction
-// required the deactivation. An object cannot be rotated, and some databases start only on an active key. A suspension stays, and so
-// does a compromise.
+// reactivateObject makes a KMIP object's version active again when its destruction is cancelled, and returns the changed version. The
+// version had to be deactivated before its destruction could be scheduled. Leaving it deactivated would do harm, because an object cannot
+// be rotated, and some databases start only with an active key. A suspended or compromised version stays in that state.
 func (c ChangeKey) reactivateObject(x *execution, k *Key, v KeyVersion) KeyVersion {
 	if c.Action != ActionCancelDestroy || k.Object == nil || v.State != StateDeactivated || x.state.FeatureLevel() < objectRepairLevel {
 		return v

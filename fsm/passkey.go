@@ -17,23 +17,23 @@ import (
 // Limits of passkeys.
 const (
 	MaxPasskeys    = 4096
-	MaxOwnPasskeys = 8 // of one person
+	MaxOwnPasskeys = 8 // the number of passkeys that one person may have
 )
 
-// approvePasskey names the custodian's approval that every new passkey needs. No approval rule can replace it.
+// approvePasskey is the name of the approval that every new passkey needs from a custodian. No configured approval rule can replace it.
 const approvePasskey = "passkey"
 
-// Passkey is a WebAuthn credential with which a member of a group approves requests. Unlike a SecurityKey, a passkey needs approval
-// itself before it is recorded.
+// Passkey is a WebAuthn credential with which a member of a group approves requests. Unlike a SecurityKey, a new passkey must itself be
+// approved before it is recorded.
 type Passkey struct {
 	Holder Member `cbor:"1,keyasint,omitzero" level:"3"`
-	// Groups are the groups for which the passkey counts, sorted. Their approvers have signed for the passkey. A group that the
-	// holder joins later is not added, because its approvers have not signed.
+	// Groups lists the groups for which the passkey can approve requests, sorted. The approvers for these groups approved the passkey when
+	// it was added. A group that the holder joins later is not added, because its approvers have not approved the passkey.
 	Groups     []string `cbor:"2,keyasint,omitempty" level:"3"`
 	Name       string   `cbor:"3,keyasint,omitempty" level:"3"`
-	Credential []byte   `cbor:"4,keyasint,omitempty" level:"3"` // the authenticator's id for it
+	Credential []byte   `cbor:"4,keyasint,omitempty" level:"3"` // the credential id that the authenticator assigned
 	Key        []byte   `cbor:"5,keyasint,omitempty" level:"3"` // DER SubjectPublicKeyInfo
-	Address    string   `cbor:"6,keyasint,omitempty" level:"3"` // Cluster.PasskeyAddress
+	Address    string   `cbor:"6,keyasint,omitempty" level:"3"` // the Cluster.PasskeyAddress for which the passkey was created
 	At         Time     `cbor:"7,keyasint,omitempty" level:"3"`
 }
 
@@ -69,8 +69,8 @@ func (ps Passkeys) withKey(key []byte) *Passkey {
 	return nil
 }
 
-// RequestPage returns the URL of a request's page in the console, or of the list of requests if id is empty. It returns "" if the
-// cluster has no PasskeyAddress.
+// RequestPage returns the URL of the console's page for an approval request. If id is empty, it returns the URL of the list of requests. It
+// returns "" if the cluster has no PasskeyAddress.
 func (ps Passkeys) RequestPage(id string) string {
 	switch address := ps.state.cluster.PasskeyAddress; {
 	case address == "":
@@ -82,8 +82,9 @@ func (ps Passkeys) RequestPage(id string) string {
 	}
 }
 
-// canHoldPasskeyFunc returns a test of whether a member can hold a passkey now: their certificate is valid, or their provider is trusted
-// and they are not denied.
+// canHoldPasskeyFunc returns a function that reports whether a group member may hold a passkey now. A member with one of the cluster's
+// certificates may if that certificate is valid. A member who logs in through an identity provider may if the provider is trusted and the
+// member is not denied.
 func (as Approvals) canHoldPasskeyFunc() func(Member) bool {
 	valid, foreign := as.validOrigins(), as.state.Foreign()
 	return func(m Member) bool {
@@ -96,9 +97,11 @@ func (as Approvals) canHoldPasskeyFunc() func(Member) bool {
 	}
 }
 
-// Seats returns the member as whom a caller can add a passkey, and that member's groups. It returns no groups if the caller cannot
-// add a passkey. A token does not say which certificate its holder has, so the first of the holder's certificates that a group names
-// is used.
+// Seats returns the groups for which a caller can add a passkey, and the Member under which those groups list the caller. It returns no
+// groups if the caller cannot add a passkey.
+//
+// A Member is tied to a certificate, but a caller who uses a token presents no certificate. In that case, Seats takes the first usable
+// Member with the caller's name that it finds in any group.
 func (ps Passkeys) Seats(who Actor, shown Credential) (holder Member, groups []string) {
 	own, byCertificate := ps.state.Approvals().recorded(who, shown.Serial, shown.Key)
 	stands, name := ps.state.Approvals().canHoldPasskeyFunc(), WhoOf(who)
@@ -112,10 +115,11 @@ func (ps Passkeys) Seats(who Actor, shown Credential) (holder Member, groups []s
 	return holder, groups
 }
 
-// AddPasskey records a passkey of the caller. It needs the approvals that a new member of its groups needs. It always needs a
-// custodian's approval too, because an administrator can invent a rule and its approvers, but cannot invent a custodian.
+// AddPasskey records a new passkey for the caller. It needs the same approvals as adding a new member to the passkey's groups. It always
+// needs a custodian's approval too, because an administrator could create an approval rule and fake its approvers, but cannot fake a
+// custodian.
 type AddPasskey struct {
-	Passkey Passkey `cbor:"1,keyasint,omitzero"` // without At
+	Passkey Passkey `cbor:"1,keyasint,omitzero"` // Passkey.At is left unset, because Apply sets it
 }
 
 func (c AddPasskey) terms() []Term {
@@ -144,7 +148,7 @@ func (c AddPasskey) apply(x *execution) error {
 	return nil
 }
 
-// NoPasskeyAddress is the message with which a cluster that has no PasskeyAddress refuses a passkey.
+// NoPasskeyAddress is the error message for an attempt to add a passkey before the cluster has a PasskeyAddress.
 const NoPasskeyAddress = "the cluster has no address for passkeys yet: an administrator sets it with conclave passkey address"
 
 func (p *Passkey) check(x *execution) error {
@@ -188,7 +192,7 @@ func (p *Passkey) checkNew(s *State) error {
 // RevokePasskeys revokes one passkey of a person, or all of their passkeys. It needs no approval.
 type RevokePasskeys struct {
 	Who    Who    `cbor:"1,keyasint,omitempty"`
-	ID     string `cbor:"2,keyasint,omitempty"` // empty: all
+	ID     string `cbor:"2,keyasint,omitempty"` // if empty, all of the person's passkeys are revoked
 	Reason string `cbor:"3,keyasint,omitempty"`
 }
 
@@ -213,14 +217,14 @@ func (c RevokePasskeys) apply(x *execution) error {
 }
 
 func (c RevokePasskeys) replay(r *restore) Taken {
-	if !slices.ContainsFunc(r.state.Passkeys().All(), c.selects) { // the backup may be of a lower feature level
+	if !slices.ContainsFunc(r.state.Passkeys().All(), c.selects) { // also covers a backup from a feature level without passkeys
 		return Taken{}
 	}
 	return r.repeat(clusterSubject, c)
 }
 
-// revokePasskeys deletes the chosen passkeys, so that they stay revoked when their holder is accepted again. A restore replays every
-// command that calls this function.
+// revokePasskeys revokes each passkey for which chosen returns true. It deletes the passkeys, so they stay revoked even if their holder
+// later regains access. A restore replays every command that calls this function.
 func (x *execution) revokePasskeys(chosen func(*Passkey) bool, reason string) {
 	for _, p := range x.state.Passkeys().All() {
 		if chosen(p) {
@@ -233,16 +237,17 @@ func (x *execution) revokePasskeys(chosen func(*Passkey) bool, reason string) {
 	}
 }
 
-// revokePasskeysOf revokes the passkeys that belong to revoked certificates. Any one revoked certificate of the same origin is
-// enough, because an attacker who stole it may have requested the passkey.
+// revokePasskeysOf revokes the passkeys whose holders' certificates have been revoked. A passkey is tied to an original certificate and to
+// all its renewals. Revoking any one of them revokes the passkey, because an attacker who stole that certificate may have requested the
+// passkey.
 func (x *execution) revokePasskeysOf(revoked []Certificate) {
 	x.revokePasskeys(func(p *Passkey) bool {
 		return slices.ContainsFunc(revoked, func(c Certificate) bool { return c.origin() == p.Holder.Origin })
 	}, "a certificate of its holder was revoked")
 }
 
-// removeGroupFromPasskeys removes a group from the passkeys of the members who have left it, and revokes a passkey that loses its last
-// group.
+// removeGroupFromPasskeys updates passkeys after members have left a group: their passkeys no longer count for that group. A passkey that
+// is left with no group is revoked.
 func (x *execution) removeGroupFromPasskeys(g *Group) {
 	for _, p := range x.state.Passkeys().All() {
 		if slices.Contains(p.Groups, g.Name) && !slices.Contains(g.Members, p.Holder) {
@@ -254,14 +259,15 @@ func (x *execution) removeGroupFromPasskeys(g *Group) {
 	x.revokePasskeys(func(p *Passkey) bool { return len(p.Groups) == 0 }, "its holder has left group "+g.Name)
 }
 
-// SetPasskeyAddress records the origin of the console in which passkeys are used. The origin's host name is the passkeys' relying
-// party, so changing the address revokes every passkey.
+// SetPasskeyAddress records the web origin (https://HOST) of the console in which passkeys are used. WebAuthn binds each passkey to that
+// host name, as its relying party, so changing the address revokes every passkey.
 type SetPasskeyAddress struct {
 	Address string `cbor:"1,keyasint,omitempty"`
 	Reason  string `cbor:"2,keyasint,omitempty"`
 }
 
-// webOrigin matches an origin as browsers write it. The last label begins with a letter, so the host is not an IP address.
+// webOrigin matches a web origin in the form that browsers use. The last label of the host name must begin with a letter, which rules out
+// IP addresses.
 var webOrigin = regexp.MustCompile(`^https://(?:[a-z0-9][a-z0-9-]*\.)*[a-z][a-z0-9-]*(?::([1-9][0-9]{0,4}))?$`)
 
 func (c SetPasskeyAddress) check() error {
@@ -284,7 +290,8 @@ func (c SetPasskeyAddress) apply(x *execution) error {
 	if was == c.Address {
 		return refuse(CodeConflict, "the address for passkeys is already %s", was)
 	}
-	if err := x.demandIf(true, approveGrant); err != nil { // approvers are sent to this address, and log in there
+	// The change needs approval, because approvers are sent to this address and log in there.
+	if err := x.demandIf(true, approveGrant); err != nil {
 		return err
 	}
 	if n := x.state.passkeys.Len(); n > 0 {
@@ -302,8 +309,8 @@ func (c SetPasskeyAddress) apply(x *execution) error {
 	return nil
 }
 
-// replay repeats a change of the address, because the old host name may now belong to somebody else. It does not repeat the setting
-// of the first address, which restricts nothing.
+// replay repeats a change of the address during a restore, because the old host name may now belong to somebody else. If the backup has no
+// address, the command is not repeated, because setting the first address restricts nothing.
 func (c SetPasskeyAddress) replay(r *restore) Taken {
 	if r.state.cluster.PasskeyAddress == "" {
 		return Taken{}
