@@ -9,8 +9,9 @@ import (
 	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
-// A passkey does not show its holder what it signs, and the page that shows the request comes from a node. A rule therefore says how
-// many of its approvals may come from passkeys (Approval.Passkeys). The other approvals need the approver's own program.
+// An approval made with a passkey is weaker than one made with the approver's own program: a passkey does not show its holder what it
+// signs, and the web page that shows the request comes from a node. Each approval rule therefore says how many of its approvals may come
+// from passkeys (Approval.Passkeys). The rest must come from the approvers' own programs.
 
 // validPasskeys refuses a value of Approval.Passkeys that could never apply.
 func (a Approval) validPasskeys() error {
@@ -23,7 +24,7 @@ func (a Approval) validPasskeys() error {
 	return nil
 }
 
-// strictest returns the rule that is met exactly when both rules are met. The two rules must have the same groups.
+// strictest combines two approval rules into one rule, which is met exactly when both are met. The two rules must name the same groups.
 func (a Approval) strictest(other Approval) Approval {
 	ownProgram := max(a.Quorum-a.Passkeys, other.Quorum-other.Passkeys)
 	if other.Quorum > a.Quorum {
@@ -33,7 +34,8 @@ func (a Approval) strictest(other Approval) Approval {
 	return a
 }
 
-// passkeysFor returns the passkeys that count for a rule now. If instead is not nil, it replaces the group of the same name.
+// passkeysFor returns the passkeys that can approve under rule a now. A caller can test a change to a group by passing the changed group as
+// instead, which then replaces the stored group of the same name. Otherwise instead is nil.
 func (as Approvals) passkeysFor(a Approval, instead *Group) []*Passkey {
 	if a.Passkeys == 0 {
 		return nil
@@ -47,8 +49,8 @@ func (as Approvals) passkeysFor(a Approval, instead *Group) []*Passkey {
 	})
 }
 
-// capacity returns the largest number of approvals that a rule can get now, not counting the person without. If without is empty,
-// everyone counts.
+// capacity returns the largest number of approvals that rule a can get now. The parameter without names a person to leave out, such as the
+// requester. If it is empty, every approver counts.
 func (as Approvals) capacity(a Approval, instead *Group, without Who) int {
 	count := func(passkeys uint32) int {
 		people := as.living(Approval{Groups: a.Groups, Passkeys: passkeys}, instead)
@@ -64,14 +66,15 @@ func (as Approvals) capacity(a Approval, instead *Group, without Who) int {
 // Capacity returns the largest number of approvals that a rule can get now.
 func (as Approvals) Capacity(a Approval) int { return as.capacity(a, nil, "") }
 
-// isProviderUserWithPasskey reports whether a provider's user approves for a rule with a passkey. No administrator chooses such a name.
+// isProviderUserWithPasskey reports whether who is a user of an identity provider and has a passkey that can approve under rule a. The name
+// of such a user comes from the provider, so no administrator chooses it.
 func (as Approvals) isProviderUserWithPasskey(a Approval, who Actor) bool {
 	theirs := func(p *Passkey) bool { return p.Holder.Who == WhoOf(who) }
 	return who.Role() == RoleForeign && slices.ContainsFunc(as.passkeysFor(a, nil), theirs)
 }
 
-// countedByPasskey returns the people whose approval with a passkey counts for a rule. It skips the people in beside, who have
-// approved with their own program.
+// countedByPasskey returns the people who have approved request r with a passkey, if their approval counts under rule a. The parameter
+// beside lists the people who have approved with their own program. They are skipped, so that no person counts twice.
 func (as Approvals) countedByPasskey(r *ChangeRequest, a Approval, beside []Who) (people []Who) {
 	if !slices.ContainsFunc(r.Consents, func(c Consent) bool { return c.Passkey != nil }) {
 		return nil
@@ -106,7 +109,8 @@ func (as Approvals) DecidingPasskeys(r *ChangeRequest, who Actor) (all []*Passke
 	return all
 }
 
-// checkAssertion refuses a decision that none of the caller's passkeys for the request has signed.
+// checkAssertion verifies the passkey signature (the WebAuthn assertion) on an approval or rejection. The passkey must belong to the
+// caller, and must be allowed to decide request r.
 func (c DecideRequest) checkAssertion(x *execution, r *ChangeRequest) error {
 	p := x.state.Passkeys().withKey(c.Passkey.Key)
 	switch {
@@ -121,7 +125,8 @@ func (c DecideRequest) checkAssertion(x *execution, r *ChangeRequest) error {
 	return nil
 }
 
-// decideWithPasskey decides an open request. The event has the whole assertion, so an auditor can verify it from the log alone.
+// decideWithPasskey approves or rejects an open request with a passkey. Its event contains the whole WebAuthn assertion, so an auditor can
+// verify the signature from the log alone.
 func (c DecideRequest) decideWithPasskey(x *execution, r *ChangeRequest) error {
 	if err := c.checkAssertion(x, r); err != nil {
 		return err
@@ -147,8 +152,8 @@ func (c DecideRequest) decideWithPasskey(x *execution, r *ChangeRequest) error {
 	return nil
 }
 
-// checkApprovalCounts refuses an approval with a passkey if it would not count, or if it would replace an approval by the same person that
-// counts.
+// checkApprovalCounts refuses a new approval with a passkey in two cases: the same person has already given an approval that counts, or the
+// new approval would not count. r is the request without the new approval, and next is the request with it.
 func (as Approvals) checkApprovalCounts(r, next *ChangeRequest, who Who) error {
 	counts := func(in *ChangeRequest) bool {
 		return slices.ContainsFunc(in.Needs, func(a Approval) bool { return slices.ContainsFunc(as.Counted(in, a), who.samePerson) })
@@ -165,7 +170,7 @@ func (as Approvals) checkApprovalCounts(r, next *ChangeRequest, who Who) error {
 	return nil
 }
 
-// OutstandingApprovers lists the people whose approval of a request could still count for a rule.
+// OutstandingApprovers lists the people who could still add an approval to request r that counts under rule a.
 func (as Approvals) OutstandingApprovers(r *ChangeRequest, a Approval) []Who {
 	have, ownProgram := as.Counted(r, a), Approval{Groups: a.Groups}
 	if a.Passkeys > 0 && len(have)-len(as.Counted(r, ownProgram)) == int(a.Passkeys) {
@@ -174,7 +179,8 @@ func (as Approvals) OutstandingApprovers(r *ChangeRequest, a Approval) []Who {
 	return slices.DeleteFunc(as.Approvers(a, r.By), func(w Who) bool { return slices.ContainsFunc(have, w.samePerson) })
 }
 
-// check refuses a wallet's approvers that no rule could name.
+// check validates a wallet's approvers. They must form a valid approval rule: the group's name must be well formed, and the number of
+// approvals from passkeys must be possible.
 func (a Approvers) check() error {
 	return cmp.Or(ValidPersonName(a.group()), Approval{Quorum: a.Count, Groups: []string{a.group()}, Passkeys: a.Passkeys}.validPasskeys())
 }

@@ -5,26 +5,28 @@ import (
 	"slices"
 )
 
-// A master key is post-quantum if no discrete logarithm reveals it: its commitments are hashes, and its shares and backups are under
-// hybrid encryption. vault/custody/ceremony has the cryptography. This file has the rules that every replica enforces.
+// A master key is post-quantum if an attacker who can compute discrete logarithms still cannot learn it. The commitments to such a key are
+// hashes, and its shares and backups are encrypted with a hybrid of a classical and a post-quantum algorithm. The cryptography is in
+// vault/custody/ceremony. This file has the rules that every replica enforces.
 
 // Sizes in bytes.
 const (
 	mlkemKeySize = 1184 // an ML-KEM-768 encapsulation key
 	// HybridBackupKeySize is the size of an MLKEM1024-P384 public key.
 	HybridBackupKeySize = 1568 + backupKeySize
-	// SecretCommitmentSize is the size of a SHA-384 hash. ShareCommitmentSize is the size of such a hash followed by the Ed25519 key
-	// of the share's drills.
+	// SecretCommitmentSize is the size of the commitment to the shared secret, which is a SHA-384 hash. ShareCommitmentSize is the size of
+	// the commitment to one share: a SHA-384 hash, followed by the Ed25519 key that verifies drills of that share.
 	SecretCommitmentSize = 48
 	ShareCommitmentSize  = 48 + signingKeySize
-	maxHybridRecipient   = 2048 // age1pq… has 1959
-	maxNodeSignature     = 80   // ECDSA on P-256, in DER
+	maxHybridRecipient   = 2048 // a post-quantum age recipient (age1pq…) has 1959 characters
+	maxNodeSignature     = 80   // an ECDSA signature on P-256, in DER encoding
 )
 
-// HybridKey is the ML-KEM-768 key that makes a node's exchange key a hybrid. The node's identity key signs it, so rosters need not list it.
+// HybridKey is a node's ML-KEM-768 public key. It is used together with the node's classical exchange key, for hybrid encryption. The node
+// signs it with its identity key, so rosters do not need to list it.
 type HybridKey struct {
 	Key       []byte `cbor:"1,keyasint,omitempty"`
-	Signature []byte `cbor:"2,keyasint,omitempty"` // over HybridKeyMessage
+	Signature []byte `cbor:"2,keyasint,omitempty"` // the node's signature over HybridKeyMessage
 }
 
 // HybridKeyMessage is what a node signs to publish its ML-KEM key.
@@ -52,8 +54,8 @@ type PublishHybridKey struct {
 
 func (c PublishHybridKey) by(_ *State, from NodeID) bool { return c.Node == from }
 
-// apply emits no event, because the key grants no right, and decrypts nothing without the exchange key that the custodians have
-// signed.
+// apply stores the node's ML-KEM key without emitting an event. No event is needed, because this key grants no right. It also decrypts
+// nothing without the node's exchange key, which the custodians have signed.
 func (c PublishHybridKey) apply(x *execution) error {
 	n, known := x.state.Node(c.Node)
 	if !known {
@@ -70,18 +72,19 @@ func (c PublishHybridKey) apply(x *execution) error {
 // PostQuantum reports whether the master key resists an attacker who can compute discrete logarithms.
 func (m Master) PostQuantum() bool { return len(m.Backup) == HybridBackupKeySize }
 
-// PostQuantum reports whether the deal is of a post-quantum master key.
+// PostQuantum reports whether the deal distributes the shares of a post-quantum master key.
 func (d Deal) PostQuantum() bool { return Master{Backup: d.Backup}.PostQuantum() }
 
-// Hybrid reports whether every custodian of the next roster has published a post-quantum recipient. A new master key is post-quantum
-// if and only if they all have, so that a custodian with an older program can still take part.
+// Hybrid reports whether every custodian of the next roster has published a post-quantum recipient (a public key to which their share can
+// be encrypted). A new master key is post-quantum if and only if they all have. Otherwise it is classical, so that a custodian with an
+// older program can still take part.
 func (c Ceremony) Hybrid() bool {
 	return len(c.Commitments) == len(c.Roster.Custodians) &&
 		!slices.ContainsFunc(c.Commitments, func(e EntropyCommitment) bool { return e.Recipient == "" })
 }
 
-// DealsPostQuantum reports whether a ceremony must deal a post-quantum master key. New shares of the current master key keep that
-// key's form.
+// DealsPostQuantum reports whether the shares that a ceremony distributes must be those of a post-quantum master key. A ceremony that only
+// changes the custodians keeps the current master key, so its shares are post-quantum exactly if that key is.
 func (c Ceremony) DealsPostQuantum(inForce Master) bool {
 	if c.Purpose == PurposeCustodians {
 		return inForce.PostQuantum()
@@ -89,13 +92,14 @@ func (c Ceremony) DealsPostQuantum(inForce Master) bool {
 	return c.Hybrid()
 }
 
-// RecipientMessage is what a custodian signs to publish their post-quantum recipient. Cards have no room for it.
+// RecipientMessage returns the message that a custodian signs to publish their post-quantum recipient. The recipient is published
+// separately because it does not fit on the custodian's card, which has their other public keys.
 func RecipientMessage(c CeremonyID, nonce []byte, who CustodianName, recipient string) []byte {
 	return domain("hybrid recipient").text(string(c)).bytes(nonce).text(string(who)).text(recipient)
 }
 
-// checkRecipient verifies a custodian's post-quantum recipient. It requires a recipient if the master key is post-quantum, so that a
-// classical master key cannot replace it.
+// checkRecipient verifies the post-quantum recipient that a custodian has sent. If the current master key is post-quantum, the custodian
+// must send a recipient. Otherwise the ceremony could replace that key with a classical master key.
 func (c CommitEntropy) checkRecipient(s *State, open Ceremony) error {
 	if m, _ := s.Master(); c.Recipient == "" && m.PostQuantum() {
 		return refuse(CodeUnsupported, "the master key is post-quantum, and the program of custodian %s is too old for that: upgrade it",
@@ -107,9 +111,10 @@ func (c CommitEntropy) checkRecipient(s *State, open Ceremony) error {
 		checkSignature(open.Roster, c.Custodian, RecipientMessage(open.ID, open.Nonce, c.Custodian, c.Recipient), c.RecipientSignature))
 }
 
-// A change of custodians has no phase before the deal in which every custodian sends a message. The deal therefore leaves out the
-// shares of new custodians, and the dealing node adds each share once its custodian has published a recipient. No custodian then has
-// to run their command a second time.
+// A share of a post-quantum master key can be encrypted only after its custodian has published a recipient. But a change of custodians has
+// no phase in which every custodian sends a message before the shares are dealt. The deal is therefore first published without the shares
+// of new custodians, and the dealing node adds each missing share when its custodian has published a recipient. In this way no custodian
+// has to run their command a second time.
 
 // knownRecipient returns the post-quantum recipient of a custodian in the current roster, or "" for anyone else.
 func (s *State) knownRecipient(who Custodian) string {
@@ -120,8 +125,8 @@ func (s *State) knownRecipient(who Custodian) string {
 	return ""
 }
 
-// isFromNewCustodian reports whether the command publishes a new custodian's recipient, in a change of the custodians of a post-quantum
-// master key.
+// isFromNewCustodian reports whether the command publishes the recipient of a new custodian. That is the command's meaning when the
+// ceremony is a change of custodians and the master key is post-quantum.
 func (c CommitEntropy) isFromNewCustodian(s *State) bool {
 	m, _ := s.Master()
 	return c.purpose(s) == PurposeCustodians && m.PostQuantum()
@@ -144,7 +149,7 @@ func (c CommitEntropy) recordNewRecipient(x *execution) error {
 	return nil
 }
 
-// CustodiansWithoutShare lists the custodians whose shares the published deal lacks.
+// CustodiansWithoutShare lists the custodians whose shares have not been added to the published deal yet.
 func (c Ceremony) CustodiansWithoutShare() (all []EntropyCommitment) {
 	if c.Phase != PhaseAcknowledge || c.Deal == nil {
 		return nil
@@ -184,7 +189,8 @@ func validHashCommitments(commitments [][]byte, r Roster) error {
 	return err
 }
 
-// notePostQuantum completes the record of a master that a ceremony puts in force.
+// notePostQuantum fills in the fields that only a post-quantum master key has: since when the cluster has had such a key, and the
+// custodians' recipients. c is the ceremony that puts m in force, and before is the previous record of the master key, or nil.
 func (m *Master) notePostQuantum(c Ceremony, before *Master) {
 	if !m.PostQuantum() {
 		return

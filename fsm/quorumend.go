@@ -8,14 +8,17 @@ import (
 	"time"
 )
 
-// QuorumEnd says when an approval rule has too few approvers left, if none of them renews their certificate.
+// QuorumEnd predicts when an approval rule will lose its quorum because its approvers' certificates expire. It assumes that no approver
+// renews their certificate.
 type QuorumEnd struct {
-	Rule   string // such as "grant (2 of @officers)" or "use in class roots (2 of @officers)"
+	// Rule describes the rule, for example "grant (2 of @officers)" or "use in class roots (2 of @officers)".
+	Rule   string
 	Quorum int
-	// At is the expiry that leaves too few approvers. If revoked or forgotten certificates leave too few already, it is the time that
-	// was passed to QuorumEnds.
-	At     Time
-	Ending []Who // the approvers whose certificates are no longer valid now, or after At; sorted
+	// At is the time of the certificate expiry that leaves too few approvers. The rule may have too few already, because certificates were
+	// revoked or are no longer recorded. At is then the time that was passed to QuorumEnds.
+	At Time
+	// Ending lists, in sorted order, the approvers whose certificates are invalid already or will be invalid after At.
+	Ending []Who
 }
 
 // namedRule is an approval rule with the name under which it is shown to people.
@@ -24,8 +27,8 @@ type namedRule struct {
 	name string
 }
 
-// groupRules returns the rules of the cluster, its classes and its wallets that name a group. Wallets with the same approvers share
-// one rule.
+// groupRules returns every approval rule that names a group, whether it belongs to the cluster, a class or a wallet. Wallets with the same
+// approvers are returned as one rule.
 func (as Approvals) groupRules() (all []namedRule) {
 	add := func(a Approval, what string) {
 		if len(a.Groups) > 0 {
@@ -58,7 +61,8 @@ func (as Approvals) groupRules() (all []namedRule) {
 	return all
 }
 
-// expiryByOrigin returns, for each origin, the last instant at which one of its certificates can approve. It may be in the past.
+// expiryByOrigin returns the last instant at which each approver's certificates can approve. That instant may be in the past. The map is
+// keyed by origin, which is the serial number of the certificate from which an approver's renewals descend.
 func (as Approvals) expiryByOrigin() map[string]Time {
 	ends := map[string]Time{}
 	for _, c := range as.state.certificates.Values() {
@@ -69,8 +73,8 @@ func (as Approvals) expiryByOrigin() map[string]Time {
 	return ends
 }
 
-// viewAt returns a view of the approvals at time t. In it, a member of the rule can approve only if their certificate is still valid at
-// t.
+// viewAt returns the approvals as they would be at time t: a member of the rule can approve only if their certificate is still valid at t.
+// ends is the result of expiryByOrigin.
 func (as Approvals) viewAt(t Time, rule Approval, ends map[string]Time) Approvals {
 	as.assumed = map[string]bool{}
 	for _, m := range as.members(rule, nil) {
@@ -80,8 +84,9 @@ func (as Approvals) viewAt(t Time, rule Approval, ends map[string]Time) Approval
 	return as
 }
 
-// QuorumEnds lists the rules that depend on certificates for their quorum. Custodians do not expire, nor do the passkeys of a
-// provider's users, so a rule that they alone can meet is left out. It reads every certificate and wallet once, and no key.
+// QuorumEnds lists the approval rules that will lose their quorum when certificates expire, and says when. Custodians never expire, and
+// neither do the passkeys of an identity provider's users, so a rule that these approvers can meet alone is left out. QuorumEnds reads
+// every certificate and every wallet once, and reads no keys.
 func (as Approvals) QuorumEnds(now Time) (all []QuorumEnd) {
 	rules := as.groupRules()
 	if len(rules) == 0 {
@@ -99,12 +104,14 @@ func (as Approvals) QuorumEnds(now Time) (all []QuorumEnd) {
 // quorumEnd returns when a rule loses its quorum, or the zero value if it never does.
 func (as Approvals) quorumEnd(rule namedRule, ends map[string]Time, now Time) QuorumEnd {
 	members := as.members(rule.Approval, nil)
-	dates := []Time{0} // before any expiry
+	// The first date is before every expiry, so that the search also finds a rule that has too few approvers already.
+	dates := []Time{0}
 	for _, m := range members {
 		dates = append(dates, ends[m.Origin])
 	}
 	slices.Sort(dates)
-	i := sort.Search(len(dates), func(i int) bool { // the capacity only falls with time
+	// A binary search works, because the number of approvals that the rule can get never rises with time.
+	i := sort.Search(len(dates), func(i int) bool {
 		return as.viewAt(dates[i].Add(time.Millisecond), rule.Approval, ends).Capacity(rule.Approval) < int(rule.Quorum)
 	})
 	if i == len(dates) {

@@ -5,8 +5,9 @@ import (
 	"io"
 )
 
-// WriteCheckedSnapshot is WriteSnapshot for a backup, which nobody reads until it is needed. It also fails, with ErrDamaged, unless
-// a restore would accept the bytes that it wrote, and get this state's Digest from them. The caller must then discard those bytes.
+// WriteCheckedSnapshot writes a snapshot as WriteSnapshot does, and verifies it while writing. It is meant for backups, which are not read
+// until they are needed. It fails with ErrDamaged if a restore would refuse the written bytes, or would get a different Digest from them.
+// The caller must then discard those bytes.
 func (s *State) WriteCheckedSnapshot(w io.Writer) error {
 	r := s.newReadBack()
 	if err := s.writeSnapshot(w, r.read); err != nil {
@@ -15,9 +16,9 @@ func (s *State) WriteCheckedSnapshot(w io.Writer) error {
 	return r.finish()
 }
 
-// readBack passes the records that are being written to the code that restores a snapshot. It does not keep
-// records of the kinds that may number millions, because that would double the node's memory. It does not decode
-// keys and tombstones either: their checksums already show whether they are intact.
+// readBack verifies a snapshot while it is being written, by passing each record to the code that restores snapshots. Some kinds of record
+// can number in the millions. readBack does not keep those records, because that would double the node's memory. It does not decode keys
+// and tombstones at all, because their checksums already show whether they are intact.
 type readBack struct {
 	source *State
 	digest digester
@@ -27,7 +28,8 @@ type readBack struct {
 func (s *State) newReadBack() *readBack {
 	into := newRestoration()
 	into.checksOnly = true
-	// Other records refer to keys. These tables are only read, because no key is restored.
+	// Keys are not restored, but other records refer to them, so the restored state borrows the source's tables of keys. Sharing these
+	// tables is safe, because they are only read.
 	into.state.keys, into.state.byName, into.state.names, into.state.tombstones = s.keys, s.byName, s.names, s.tombstones
 	return &readBack{source: s, digest: newDigester(), into: into}
 }
@@ -43,7 +45,8 @@ func (r *readBack) decode(framed []byte) {
 	if number == keyKind || number == tombstoneKind {
 		return
 	}
-	if r.source.Damage() != nil { // the record may refer to a damaged tombstone, and reading that would panic
+	// Stop decoding once damage is known. This record may refer to a damaged tombstone, and reading that tombstone would panic.
+	if r.source.Damage() != nil {
 		return
 	}
 	if err := r.into.restore(number, record, number == headerKind); err != nil {
@@ -56,7 +59,8 @@ func (r *readBack) finish() error {
 		return err
 	}
 	for _, k := range kinds {
-		if k.inOrder != nil && !k.inOrder(r.source) { // a restore would sort the records, and get another digest
+		// Records that are out of order count as damage, because a restore would sort them and then compute a different digest.
+		if k.inOrder != nil && !k.inOrder(r.source) {
 			r.source.noteDamage(fmt.Sprintf("the records of kind %d are out of order", k.number))
 		}
 	}
@@ -71,7 +75,8 @@ func (r *readBack) noteRefusal(what string, err error) {
 	r.source.noteDamage(fmt.Sprintf("a restore would refuse %s: %v", what, err))
 }
 
-// checkDigest compares the records that were just encoded with Digest, which may have been computed long before.
+// checkDigest marks the state as damaged if the digest of the records that were just encoded differs from State.Digest. State.Digest may
+// have been computed long before, so the comparison finds records that have changed in memory since then.
 func (s *State) checkDigest(encoded *digester) {
 	if encoded.sum() != s.Digest() {
 		s.noteDamage("the records no longer have the digest that they had")

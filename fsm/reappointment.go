@@ -7,18 +7,21 @@ import (
 	"strings"
 )
 
-// An approver whose certificate has expired cannot renew it, and a new certificate may need an approval that
-// nobody can give any more. So while a rule lacks its quorum, custodians can reappoint its expired approvers. Each
-// new certificate has the origin of the expired certificate, as a renewal does, so no group and no rule changes.
+// An approver cannot renew a certificate that has expired. Issuing a new certificate may need an approval, and too few approvers may be
+// left to give it. To break this deadlock, custodians can reappoint a rule's expired approvers while the rule lacks its quorum.
+//
+// Groups identify an approver by origin, which is the serial number of the certificate from which their renewals descend. The new
+// certificate keeps the origin of the expired certificate, as a renewal does, so no group and no rule has to change.
 
-// MaxReappointed bounds the approvers of one ceremony. It is enough for the largest quorum.
+// MaxReappointed is the largest number of approvers that one ceremony can reappoint. It is enough for the largest quorum.
 const MaxReappointed = maxQuorum
 
 const seeApproversExpired = "see conclave help approvers-expired"
 
 // Reappointment is the new certificate of one approver.
 type Reappointment struct {
-	Certificate Certificate `cbor:"1,keyasint,omitzero"` // replicas set its Origin when the ceremony starts
+	// Certificate is the record of the new certificate. Replicas set its Origin field when the ceremony starts.
+	Certificate Certificate `cbor:"1,keyasint,omitzero"`
 	DER         []byte      `cbor:"2,keyasint,omitempty"`
 }
 
@@ -35,12 +38,14 @@ func reappointmentMessage(roster [32]byte, proposed uint64, all []Reappointment)
 	return m
 }
 
-// approverRecords is what the table of certificates says about the approvers of all rules.
+// approverRecords collects the certificate records of the approvers of all rules, to decide which approvers can be reappointed.
 type approverRecords struct {
-	Approvals // with the origins that are valid now
-	rules     []namedRule
-	// latest is the last certificate that was recorded for each approver's origin, or nil. It decides whether the approver is revoked,
-	// because holders revoke their earlier certificates when they renew, and nobody needs to revoke an expired certificate.
+	// Approvals has its field assumed set to the origins that have a valid certificate now.
+	Approvals
+	rules []namedRule
+	// latest maps each approver's origin to the last certificate that was recorded for it, or to nil. Only that certificate shows whether
+	// the approver is revoked. Earlier certificates show nothing: holders revoke them when they renew, and an expired certificate does not
+	// need to be revoked.
 	latest map[string]*Certificate
 }
 
@@ -61,7 +66,8 @@ func (as Approvals) approverRecords() approverRecords {
 	return rs
 }
 
-// checkExpired refuses a member unless expiry is all that keeps them from approving.
+// checkExpired returns nil if the only reason why a member cannot approve is that their certificate has expired. Otherwise it returns an
+// error that says why the member cannot be reappointed.
 func (rs approverRecords) checkExpired(m Member) error {
 	switch last := rs.latest[m.Origin]; {
 	case rs.assumed[m.Origin]:
@@ -76,8 +82,9 @@ func (rs approverRecords) checkExpired(m Member) error {
 	return nil
 }
 
-// findReappointable returns the member whom custodians can reappoint under the given name, and the rule that needs them. If asked
-// has an origin, the member must have it too, because groups may know the same name by different certificates.
+// findReappointable looks up the approver named in asked, and checks that custodians may reappoint them. It returns that approver, and the
+// rule that lacks its quorum without them. If asked has an origin, the approver's origin must match too, because two groups may list the
+// same name with different certificates.
 func (rs approverRecords) findReappointable(asked Member) (Member, Approval, error) {
 	var refused, unneeded, misnamed error
 	for _, rule := range rs.rules {
@@ -103,8 +110,8 @@ func (rs approverRecords) findReappointable(asked Member) (Member, Approval, err
 		"%s is not an approver of any rule, and custodians reappoint only existing approvers; %s", asked.Who, seeApproversExpired))
 }
 
-// awaitsReappointment reports whether a rule lacks its quorum, and would have a quorum for this requester if its
-// expired approvers were reappointed.
+// awaitsReappointment reports whether reappointment would unblock a request. That is so if the rule lacks its quorum now, and would reach
+// it without the requester once its expired approvers were reappointed.
 func (as Approvals) awaitsReappointment(rule Approval, requester Actor) bool {
 	if as.state.FeatureLevel() < reappointmentLevel || as.Capacity(rule) >= int(rule.Quorum) {
 		return false
@@ -118,8 +125,9 @@ func (as Approvals) awaitsReappointment(rule Approval, requester Actor) bool {
 	return rs.capacity(rule, nil, WhoOf(requester)) >= int(rule.Quorum)
 }
 
-// checkReappointments returns the reappointments with their origins filled in, and the detail of the event that starts their
-// ceremony. It checks all of them before any is recorded, so one ceremony can reappoint more approvers than the quorum.
+// checkReappointments validates the reappointments of one ceremony. It returns them with their origins filled in, and also returns the
+// detail text for the event that starts the ceremony. All of them are checked before any is recorded, so one ceremony can reappoint more
+// approvers than the quorum needs.
 func (x *execution) checkReappointments(asked []Reappointment) (all []Reappointment, detail string, _ error) {
 	if len(asked) > MaxReappointed {
 		return nil, "", invalid("one ceremony can reappoint at most %d approvers", MaxReappointed)
@@ -145,8 +153,8 @@ func (x *execution) checkReappointments(asked []Reappointment) (all []Reappointm
 		strings.Join(names, ","), strings.Join(keys, ","), strings.Join(slices.Compact(operations), ",")), nil
 }
 
-// check requires a key that is new to the cluster, because an administrator may have generated a key that was used
-// before. No replica can know who generated a new key: custodians vouch for that when they sign its fingerprint.
+// check validates one new certificate. Its key must be new to the cluster, because a key that was used before may have been generated by an
+// administrator. Replicas cannot know who generated a new key either. The custodians vouch for that when they sign the key's fingerprint.
 func (r Reappointment) check(x *execution, others []Reappointment) error {
 	c := r.Certificate
 	if err := cmp.Or(c.check(x, c.appointedAt(x.state.now)), validSize("the certificate", r.DER, 1, maxCertificate)); err != nil {

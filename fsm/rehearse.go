@@ -1,15 +1,19 @@
 package fsm
 
 const (
-	// sampledKeys is how many keys a rehearsal scans. Scanning that many takes less time than committing an entry.
+	// sampledKeys is the largest number of keys that a scan visits during Rehearse. Scanning that many takes less time than committing an
+	// entry.
 	sampledKeys = 4096
-	// maxRehearsed bounds the creations in a shared copy, which would otherwise grow while nothing commits.
+	// maxRehearsed limits how many key creations rehearseCreation runs on the same copy of the state. Without a limit, the copy would keep
+	// growing while no entry commits.
 	maxRehearsed = 64
 )
 
-// Rehearse runs a stamped entry on a copy of the state, so that any panic happens before the entry is in the log.
-// To keep the cost independent of the catalog's size, a scan visits at most sampledKeys keys, and expired requests
-// are not removed. The result may therefore be wrong, so Rehearse does not return it.
+// Rehearse runs an entry on a copy of the state, so that an entry which would panic does so before it is in the log. The entry must already
+// be stamped with its time.
+//
+// To keep the cost independent of the number of keys, a scan visits at most sampledKeys keys, and expired requests are not removed. The
+// result of the run may therefore be wrong, so Rehearse does not return it.
 func (s *State) Rehearse(e Entry) {
 	switch e.Command.(type) {
 	case CreateKey, CreateObject:
@@ -19,9 +23,11 @@ func (s *State) Rehearse(e Entry) {
 	}
 }
 
-// rehearseCreation continues on the copy that an earlier creation left, because copying tree nodes is most of a
-// rehearsal's cost. That creation may never commit, so an entry that it could have blocked runs again on a new copy.
-// A copy has one user at a time, and is discarded after a panic.
+// rehearseCreation rehearses an entry that creates a key. Copying tree nodes is most of a rehearsal's cost, so it reuses the copy of the
+// state that the previous creation left behind.
+//
+// That copy contains earlier creations, which may never commit and which could block this entry. If the entry does not succeed there, it
+// therefore runs again on a new copy. Only one caller uses a copy at a time, and a copy is discarded after a panic.
 func (s *State) rehearseCreation(e Entry) {
 	shared := s.rehearsed.Swap(nil)
 	if shared == nil || !shared.prepareNext(e).rehearse() {
@@ -36,7 +42,8 @@ func (s *State) rehearseCreation(e Entry) {
 	}
 }
 
-// rehearse runs the entry with sampled scans, and reports whether it was neither refused nor a repetition.
+// rehearse runs the entry, with scans limited to sampledKeys keys. It returns false if the entry was refused, or if it only repeated an
+// earlier entry.
 func (x *execution) rehearse() bool {
 	x.state.sampled = true
 	return x.run().Code == CodeOK && len(x.events) > 0

@@ -8,14 +8,16 @@ import (
 	"slices"
 )
 
-// Renewed is the certificate that a node has signed under a standing order, for the material in the same ExecuteDue.
+// Renewed carries the new certificate in the automatic renewal of a CA (see Renewal). A node has signed the certificate for the key
+// material that is in the same ExecuteDue command.
 type Renewed struct {
 	Issued Issued `cbor:"1,keyasint,omitzero"`
-	// Checked is the index of the state in which the leader checked the owner's rights. Replicas cannot evaluate those rights.
+	// Checked is the log index of the state in which the leader checked the rights of Renewal.Owner. Replicas cannot evaluate those rights
+	// themselves, so they refuse the renewal if a restriction was applied after this index.
 	Checked uint64 `cbor:"2,keyasint,omitempty"`
 }
 
-// CredentialsOf lists the certificates and API tokens with which an identity can call at a time.
+// CredentialsOf lists an identity's certificates and API tokens that are valid at the given time.
 func (s *State) CredentialsOf(who Actor, at Time) (all []*Certificate) {
 	s.certificates.Scan(func(_ string, c *Certificate) bool {
 		if c.valid(at) && who.Is(s.cluster.ID, c.Role, c.Name) {
@@ -26,14 +28,15 @@ func (s *State) CredentialsOf(who Actor, at Time) (all []*Certificate) {
 	return all
 }
 
-// RenewalParent returns the parent's chain under which a key with a standing order is renewed next, or an error
-// that says what prevents the renewal. It checks everything but the owner's grants.
+// RenewalParent returns the certificate chain with which the parent CA will sign the next automatic renewal of key k. The key must have a
+// standing order (see Renewal). If the renewal is not possible, the error says why. RenewalParent checks every condition except the grants
+// of the order's owner.
 func (is Issuers) RenewalParent(k *Key, now Time) (Chain, error) {
 	return is.renewalParent(k, now, false)
 }
 
-// renewalParent is RenewalParent, but if mayMove is set it can also choose a chain under another root. Release 0.6
-// proposed such renewals, so Apply accepts them below GenerationsLevel.
+// renewalParent implements RenewalParent. If mayMove is set, it may also choose a chain that ends in a different root from the key's
+// current chain. Release 0.6 proposed such renewals, so Apply accepts them below GenerationsLevel.
 func (is Issuers) renewalParent(k *Key, now Time, mayMove bool) (Chain, error) {
 	s := is.state
 	r := k.Renewal
@@ -60,14 +63,17 @@ func (is Issuers) renewalParent(k *Key, now Time, mayMove bool) (Chain, error) {
 		return Chain{}, refuse(CodeState, "its parent %s has no certificate", parent.Name)
 	}
 	sameRoot := current.SameRoot(own)
-	if parent.Renewal == nil || (!sameRoot && !mayMove) { // the parent's chain will still expire at the same time when the renewal is due
+	// In these cases no renewal of the parent can help: its chain will have the same expiry when this key's renewal is due. The chain is
+	// therefore judged as of that due date.
+	if parent.Renewal == nil || (!sameRoot && !mayMove) {
 		now = max(now, k.renewalDate(class))
 	}
 	until := now.Add(r.shortestLife(class))
 	if sameRoot {
 		return current, is.checkCanCertify(parent, current, until)
 	}
-	// Verifiers may need years to trust a new root, so the CA stays under the old one for as long as it can.
+	// The parent has moved to a new root. Verifiers may need years to trust that root, so this CA stays under the old root for as long as
+	// one of the parent's older chains can certify it.
 	for _, former := range slices.Backward(is.Of(parent.Name).Chains) {
 		if former.SameRoot(own) && is.checkCanCertify(parent, former, until) == nil {
 			return former, nil
@@ -83,7 +89,8 @@ func (is Issuers) renewalParent(k *Key, now Time, mayMove bool) (Chain, error) {
 	return current, is.checkCanCertify(parent, current, until)
 }
 
-// checkCanCertify returns nil if the parent's version with chain c can sign, without an approval, a CA certificate that lasts beyond until.
+// checkCanCertify returns nil if the parent can sign a CA certificate under its chain c. The signature must need no approval, and the chain
+// must last beyond until.
 func (is Issuers) checkCanCertify(parent *Key, c Chain, until Time) error {
 	switch p := is.state.Permit(OpIssueCA, parent, *parent.VersionRecord(c.Version), ""); {
 	case !p.Allowed:
@@ -99,21 +106,23 @@ func (is Issuers) checkCanCertify(parent *Key, c Chain, until Time) error {
 	return nil
 }
 
-// keptChains returns a copy of the chains that a renewal keeps. The chain of a version that is no longer published
-// is dropped early only when the CA is running out of room for chains.
+// keptChains returns a copy of the certificate chains that a CA keeps when it is renewed. A chain is normally dropped RevocationMemory
+// after it expires. Only if the CA is running out of room for chains is the chain of a version that is no longer published dropped sooner.
 func (is Issuers) keptChains(k *Key, now Time) []Chain {
 	all := is.Of(k.Name).Chains
 	return slices.DeleteFunc(slices.Clone(all), func(c Chain) bool {
 		end := c.NotAfter
-		if len(all) >= maxChains-1 { // the last slot is for a manual replacement
+		// One slot is reserved, so that a person can still replace the certificate manually.
+		if len(all) >= maxChains-1 {
 			end = earlier(k.VersionRecord(c.Version).IssuedUntil, end)
 		}
 		return c.Version != k.Renewal.Version && end.Add(RevocationMemory).Before(now)
 	})
 }
 
-// renew adds the successor, records its certificate at the parent, and installs its chain. One entry does all three, so a crash
-// leaves nothing half done, and no existing version can be certified in this way.
+// renew performs the automatic renewal of a CA. It adds a new key version, records that version's certificate at the parent CA, and
+// installs its chain. One entry does all three, so a crash leaves nothing half done, and a renewal can never certify a version that existed
+// before.
 func (c ExecuteDue) renew(x *execution, k Key) error {
 	issuers := x.state.Issuers()
 	above, err := issuers.renewalParent(&k, x.state.now, x.state.FeatureLevel() < GenerationsLevel)
@@ -164,5 +173,6 @@ func (c ExecuteDue) renew(x *execution, k Key) error {
 // SameRoot reports whether two chains end in the same certificate.
 func (c Chain) SameRoot(other Chain) bool { return bytes.Equal(c.root(), other.root()) }
 
-// publishedAhead reports whether the schedule has added the version as a successor, and it has never been active.
+// publishedAhead reports whether the version is a successor that has never been active. The schedule adds such a version early, so that its
+// public key is published before it signs.
 func (v *KeyVersion) publishedAhead() bool { return v.PublishFor != 0 && v.ActivatedAt.IsZero() }

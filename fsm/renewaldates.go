@@ -6,23 +6,28 @@ import (
 )
 
 const (
-	// defaultRenewalWait lets a verifier that fetches CRLs daily miss one fetch.
+	// defaultRenewalWait is the value of renewalWait for a class without PublishBefore. With two days, a verifier that fetches CRLs daily
+	// can miss one fetch.
 	defaultRenewalWait = 2 * day
-	// longestRenewalMargin is how late a renewal may be before a certificate is cut short.
+	// longestRenewalMargin is the upper bound of a renewal's safety margin. The margin is how late the renewal can be before the CA has to
+	// shorten the certificates that it issues.
 	longestRenewalMargin = 30 * day
-	// overlappingVersions bounds the versions that have valid certificates at one time. It leaves room below maxChains.
+	// overlappingVersions is the largest number of a CA's versions that may have valid certificates at the same time. It is less than
+	// maxChains, to leave room for other chains.
 	overlappingVersions = 24
 )
 
-// renewalWait is how long a CA's successor publishes its CRL before it issues.
+// renewalWait returns how long a CA's new version publishes its CRL before it starts to issue certificates.
 func (c *Class) renewalWait() time.Duration { return cmp.Or(c.PublishBefore, defaultRenewalWait) }
 
-// servicePeriod returns how long a renewed version can issue certificates with the longest lifetime that the CA must offer.
+// servicePeriod returns how long a renewed version of a CA stays fully usable. After that period, the version would expire too soon to
+// issue a certificate with the lifetime r.Longest.
 func (r *Renewal) servicePeriod(c *Class) time.Duration {
 	return min(r.Life-c.renewalWait(), cmp.Or(c.OriginatorPeriod, r.Life)) - r.Longest
 }
 
-// shortestPeriod is the least time between two renewals with which the CA stays within overlappingVersions.
+// shortestPeriod returns the minimum time between two renewals. With more frequent renewals, the CA could have more than
+// overlappingVersions versions with valid certificates.
 func (r *Renewal) shortestPeriod(c *Class) time.Duration {
 	return max(c.renewalWait(), (r.Longest+RevocationMemory)/overlappingVersions)
 }
@@ -38,11 +43,12 @@ func (r *Renewal) leadTime(c *Class) time.Duration {
 	return r.Longest + r.safetyMargin(c) + c.renewalWait()
 }
 
-// shortestLife returns the lifetime of a CA certificate that would be due for renewal as soon as it takes over.
+// shortestLife returns the lifetime that a renewed CA certificate must exceed. With only this lifetime, the new version would be due for
+// renewal as soon as it took over.
 func (r *Renewal) shortestLife(c *Class) time.Duration { return r.leadTime(c) + c.renewalWait() }
 
-// renewalDate returns when the next renewal is due. It returns zero if the key has no standing order, if a
-// successor is waiting, or if the key itself ends no later than its issuing version.
+// renewalDate returns when a CA's next automatic renewal is due. It returns zero in three cases: the key has no standing order, a new
+// version is already waiting to take over, or the whole key expires no later than the version that issues certificates.
 func (k *Key) renewalDate(c *Class) Time {
 	r := k.Renewal
 	if r == nil {
@@ -52,7 +58,8 @@ func (k *Key) renewalDate(c *Class) Time {
 	if next.Dates != nil && !max(next.Dates.ActivateAt, next.Dates.PutOff, next.Dates.IssuesAt).IsZero() {
 		return 0
 	}
-	if r.Successor == k.Primary { // the successor takes over in this entry, and updateRenewal has not recorded that yet
+	// The new version is taking over in the current entry, and updateRenewal has not yet recorded that in the order.
+	if r.Successor == k.Primary {
 		return 0
 	}
 	v := k.VersionRecord(r.Version)
@@ -73,14 +80,15 @@ func (k *Key) renewalDate(c *Class) Time {
 	return max(at, began, r.GivenAt)
 }
 
-// NextRenewal returns when a key's next renewal is due, or zero, and whether that is so near that an obstacle needs attention.
+// NextRenewal returns when a key's next automatic renewal is due, or zero if none is planned. near reports that the date is within the
+// safety margin, so anything that blocks the renewal needs attention now.
 func (s Schedule) NextRenewal(k *Key, now Time) (at Time, near bool) {
 	class := s.state.Classes().Record(k.Class)
 	at = k.renewalDate(class)
 	return at, !at.IsZero() && !at.After(now.Add(k.Renewal.safetyMargin(class)))
 }
 
-// renewalBlocked reports whether a renewal is near, and the state shows that it cannot happen.
+// renewalBlocked reports whether a key's automatic renewal is due soon (see NextRenewal), but cannot happen in the current state.
 func (s Schedule) renewalBlocked(k *Key, now Time) bool {
 	if _, near := s.NextRenewal(k, now); !near {
 		return false

@@ -8,29 +8,33 @@ import (
 	"time"
 )
 
-// The actions that give and end a standing order.
+// These actions start and end the automatic renewal of a CA.
 const (
 	ActionAutoRenew  Action = "key.auto-renew"
 	ActionEndRenewal Action = "key.end-renewal"
 )
 
-// Renewal is a standing order to replace the key and the certificate of an intermediate CA. Each new certificate has the constraints of the
-// previous certificate, and a subject derived from the previous subject. See "Renewal of intermediate CAs" in DESIGN.md.
+// Renewal is a standing order: an instruction to replace the key and the certificate of an intermediate CA automatically, each time that
+// they are due. Each new certificate has the constraints of the previous certificate, and a subject derived from the previous subject. See
+// "Renewal of intermediate CAs" in DESIGN.md.
 type Renewal struct {
-	Owner   Actor         `cbor:"1,keyasint,omitempty"` // whose rights each renewal uses
-	GivenAt Time          `cbor:"2,keyasint,omitempty"`
-	Parent  KeyName       `cbor:"3,keyasint,omitempty"` // empty if the parent is an external CA
-	Life    time.Duration `cbor:"4,keyasint,omitempty"` // of each certificate, unless the parent ends earlier
-	// Successor is the version that the order has certified, until it takes over.
+	// Owner is the identity that gave the order. Each renewal is done with the owner's rights.
+	Owner   Actor `cbor:"1,keyasint,omitempty"`
+	GivenAt Time  `cbor:"2,keyasint,omitempty"`
+	// Parent names the CA that signs each new certificate. It is empty if the parent is an external CA.
+	Parent KeyName `cbor:"3,keyasint,omitempty"`
+	// Life is the lifetime of each new certificate. A certificate is shorter if the parent expires earlier.
+	Life time.Duration `cbor:"4,keyasint,omitempty"`
+	// Successor is the new key version that has a certificate and is waiting to take over. It is zero once that version has taken over.
 	Successor Version `cbor:"5,keyasint,omitempty"`
 
-	// The rest is copied from the issuer's record, so that the schedule stays a function of a key and its class.
-	Version  Version       `cbor:"6,keyasint,omitempty"` // the version that issues certificates
-	NotAfter Time          `cbor:"7,keyasint,omitempty"` // when that version's chain expires
-	Longest  time.Duration `cbor:"8,keyasint,omitempty"` // the longest lifetime that the CA must be able to give
+	// The remaining fields are copied from the CA's issuer record, so that the schedule can be computed from a key and its class alone.
+	Version  Version       `cbor:"6,keyasint,omitempty"` // the key version that issues certificates now
+	NotAfter Time          `cbor:"7,keyasint,omitempty"` // when the issuing version's chain expires
+	Longest  time.Duration `cbor:"8,keyasint,omitempty"` // the longest lifetime that the CA must be able to issue
 }
 
-// KeysWithRenewal lists the keys that have a standing order, by name.
+// KeysWithRenewal lists the keys that have a standing order for automatic renewal, sorted by name.
 func (is Issuers) KeysWithRenewal() (keys []*Key) {
 	for _, name := range is.state.issuers.Keys() {
 		if k := is.state.KeyRecord(name); k != nil && k.Renewal != nil {
@@ -40,7 +44,7 @@ func (is Issuers) KeysWithRenewal() (keys []*Key) {
 	return keys
 }
 
-// ParentOf returns the CA of this cluster that has signed the first certificate of a chain, or "".
+// ParentOf returns the name of the CA that signed the first certificate of a chain. It returns "" if that CA is not in this cluster.
 func (is Issuers) ParentOf(c Chain) KeyName {
 	if own := is.recordOf(c); own != nil {
 		return own.Key
@@ -69,7 +73,8 @@ func (is Issuers) CutShort(c Chain) bool {
 	return parent != nil && is.End(parent, above).Before(own.NotAfter.Add(time.Second))
 }
 
-// SetRenewal gives a standing order in the caller's name. If the CA already has an order, the caller takes it over.
+// SetRenewal turns on the automatic renewal of a CA, by creating a standing order (see Renewal) that the caller owns. If the CA already has
+// an order, the caller becomes its owner.
 type SetRenewal struct {
 	Key  KeyName       `cbor:"1,keyasint,omitempty"`
 	Life time.Duration `cbor:"2,keyasint,omitempty"`
@@ -77,7 +82,8 @@ type SetRenewal struct {
 
 func (c SetRenewal) key() KeyName { return c.Key }
 
-// concerns asks for the rights that a manual renewal needs on this key. The right on the parent is checked at each signature.
+// concerns makes the caller need the same rights on this key as for a manual renewal. The right to use the parent CA is not checked here,
+// but each time that the parent signs a renewal.
 func (SetRenewal) concerns(_ *State, r *Resource) {
 	r.Also = []Action{ActionOf(RotateKey{}), OpIssueCA}
 }
@@ -142,7 +148,8 @@ func (c SetRenewal) apply(x *execution) error {
 	return nil
 }
 
-// AdmitsRenewal runs the checks of a standing order that need no key, so that a bad order is refused before a new CA's name is taken.
+// AdmitsRenewal checks a standing order for a CA whose key does not exist yet, and so runs only the checks that need no key. In this way an
+// invalid order is refused before the new CA's name is used up.
 func (s *State) AdmitsRenewal(owner Actor, class string, life time.Duration) Result {
 	order := Renewal{Owner: owner, Life: life}
 	if err := order.checkOrder(cmp.Or(s.Classes().Record(class), new(Class))); err != nil {
@@ -166,7 +173,8 @@ func (r *Renewal) checkOrder(c *Class) error {
 	return nil
 }
 
-// EndRenewal ends a standing order. It needs no approval, because it only takes a right away.
+// EndRenewal turns off the automatic renewal of a CA, by removing its standing order. It needs no approval, because it only takes a right
+// away.
 type EndRenewal struct {
 	Key KeyName `cbor:"1,keyasint,omitempty"`
 }
@@ -192,8 +200,8 @@ func (c EndRenewal) replay(r *restore) Taken {
 	return r.repeat(keySubject(c.Key), c)
 }
 
-// endRenewal removes the key's standing order. It also clears the activation date of a waiting successor, which
-// would otherwise put a revoked CA back into service.
+// endRenewal removes the key's standing order. If a new version is waiting to take over, endRenewal also clears its activation date.
+// Otherwise the activation could put a revoked CA back into service.
 func (k Key) endRenewal(x *execution, reason string) {
 	if v, has := k.Version(k.Renewal.Successor); has && v.Dates != nil {
 		v.Dates = v.Dates.without(func(d *Dates) {
@@ -208,8 +216,8 @@ func (k Key) endRenewal(x *execution, reason string) {
 	k.logRenewalEnd(x, reason)
 }
 
-// logRenewalEnd emits an event that carries its own EndRenewal command, so that a restore can end the order even
-// if it lacks the version that caused the end.
+// logRenewalEnd emits the event that ends a standing order. The event carries an EndRenewal command, whichever command caused the end. A
+// restore can then end the order even if the backup lacks the key version that was the cause.
 func (k *Key) logRenewalEnd(x *execution, reason string) {
 	x.emitWith(EndRenewal{Key: k.Name}, Event{
 		Subject: keySubject(k.Name), SubjectID: string(k.ID), From: "ordered", To: "ended", Reason: reason,
@@ -255,7 +263,9 @@ func (x *execution) updateRenewals() {
 	case SetIssuer, SetTemplate, DeleteTemplate, SetRenewal, UpdateKey, RotateKey, SetKeyClass:
 		x.updateRenewal(KeyOf(c))
 	case RecordNodeUnsealed:
-		if c.Ceremony != "" && !c.Serving { // the whole cluster may have been sealed, and then it has signed no CRL
+		// A ceremony has unsealed this node, so the whole cluster may have been sealed. A sealed cluster signs no CRLs, so new CA versions
+		// must start their publication period again.
+		if c.Ceremony != "" && !c.Serving {
 			for _, one := range x.state.Issuers().All() {
 				k := x.state.KeyRecord(one.Key)
 				if k.Renewal != nil || slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.waitsToIssue() }) {
@@ -274,11 +284,13 @@ func (x *execution) updateRenewals() {
 	}
 }
 
-// updateRenewal updates the standing order of a key, and then the orders of the CAs above it, whose dates depend on that order.
+// updateRenewal brings a key's standing order up to date, or ends it. It then does the same for each CA above the key, because a parent's
+// renewal dates depend on the orders of the CAs below it.
 func (x *execution) updateRenewal(name KeyName) {
 	issuers := x.state.Issuers()
 	set, _ := x.entry.Command.(SetIssuer)
-	for range MaxChain { // CAs can certify each other in a circle
+	// The loop is bounded, because CAs can certify each other in a cycle.
+	for range MaxChain {
 		if len(issuers.Of(name).Chains) == 0 {
 			return
 		}
@@ -303,9 +315,11 @@ func (x *execution) updateRenewal(name KeyName) {
 			k.Renewal.Successor = coming.Version
 		}
 		switch why := issuers.renewalEndReason(&k); {
-		case (installed || switched) && !external: // the owner has not agreed to its subject and constraints
+		// The CA was given a certificate outside the order. The order's owner has not agreed to that certificate's subject and constraints.
+		case (installed || switched) && !external:
 			k.endRenewal(x, "the CA was given another certificate")
-		case why != "" && !x.alone: // a restore replays the end from its own event
+		// During a restore (x.alone) the order is not ended here, because the restore replays the event that ended it.
+		case why != "" && !x.alone:
 			k.endRenewal(x, why)
 		case *k.Renewal != was:
 			k.Revision = x.index
@@ -315,7 +329,8 @@ func (x *execution) updateRenewal(name KeyName) {
 	}
 }
 
-// longestNeededLife is the longest lifetime that a CA's templates allow, or that a CA below it needs for its own renewal.
+// longestNeededLife returns the longest certificate lifetime that a CA must be able to issue. It considers what the CA's templates allow,
+// and what the CAs directly below it need for their own automatic renewals.
 func (is Issuers) longestNeededLife(name KeyName) (longest time.Duration) {
 	for _, t := range is.Of(name).Templates {
 		longest = max(longest, t.MaxLife)

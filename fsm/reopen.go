@@ -7,13 +7,15 @@ func (s *State) Originates(op Action) bool {
 	return op.Deed().Protects() && (op != OpDerive || s.FeatureLevel() < agreementLevel)
 }
 
-// agreementEnded reports whether a deactivation has ended a version's key agreements. Raising the level must not revive them.
+// agreementEnded reports whether v is a deactivated version of an ECDH key. Below agreementLevel, a deactivated version can do no key
+// agreement, and raising the feature level must not make that possible again.
 func (k *Key) agreementEnded(v *KeyVersion) bool {
 	return v.underlying() == StateDeactivated && strings.HasPrefix(k.Algorithm, "ecdh-") && k.Kind().Allows(OpDerive)
 }
 
-// reopen lets the given versions process data again after their recipient period or their key agreements have ended, if their
-// present class gives them more time. The versions stay deactivated, and a suspension stays in force.
+// reopen lets the given versions process existing data again, for example decrypt it. It is for versions whose recipient period has ended
+// or whose key agreements were stopped, when their current class gives them more time. The versions stay deactivated, and a suspension
+// stays in force.
 func (c ChangeKey) reopen(x *execution, k Key, versions []Version) {
 	for _, n := range versions {
 		v, _ := k.Version(n)
@@ -33,7 +35,8 @@ func (c ChangeKey) reopen(x *execution, k Key, versions []Version) {
 	x.result.KeyID = k.ID
 }
 
-// versionsWithinPeriod returns the given versions whose recipient period has not ended in the key's class. It fails if there are none.
+// versionsWithinPeriod filters the given versions. It keeps a version if its recipient period, as the key's current class sets it, has not
+// ended. It fails if no version is left.
 func (k *Key) versionsWithinPeriod(x *execution, versions []Version) ([]Version, error) {
 	period := x.state.Classes().Record(k.Class).RecipientPeriod
 	var running []Version

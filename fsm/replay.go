@@ -6,11 +6,12 @@ import (
 	"strings"
 )
 
-// LostLog is what the files of a restore record about the time after the restored state.
+// LostLog describes what happened in a lost cluster after the state that is being restored. It is read from the files that were given to
+// the restore.
 type LostLog struct {
-	Events []Event // in their order; see Event.MattersToRestore
-	Level  uint32  // the highest feature level that a file declares, or 0
-	// Sparse reports that, for part of that time, only the events that carry a command are known.
+	Events []Event // in log order; Event.MattersToRestore says which events are needed
+	Level  uint32  // the highest feature level that any of the files declares, or 0
+	// Sparse reports that Events is incomplete: for part of the lost period, the files have only the events that carry a command.
 	Sparse bool
 }
 
@@ -18,35 +19,41 @@ type LostLog struct {
 type Replay struct {
 	Level    uint32 // the feature level to which the state was raised, or 0
 	Commands []Replayed
-	// Lost has the changes that no replay has reproduced. An event is never both here and in Commands.
+	// Lost lists the events whose changes the replay did not reproduce. An event is never both here and in Commands.
 	Lost []Event
-	// Added has the restrictions that were replayed although they may also add access.
+	// Added lists the replayed restrictions that may also have added access, such as the reset of a second factor.
 	Added []Event
 }
 
-// Replayed is the outcome of the command that an event carries. Why is empty only if the command was applied without any reservation.
+// Replayed is the outcome of replaying the command of one lost event. Outcome.Why is empty only if the command was applied in full, with
+// nothing to report.
 type Replayed struct {
 	Event   Event
 	Outcome Taken
-	Partly  bool // something was applied, although Outcome.Applied is false
+	// Partly reports that the replay changed the state, although Outcome.Applied is false.
+	Partly bool
 }
 
-// MattersToRestore reports whether a restore replays the event's command, or must name the event if its change is lost.
+// MattersToRestore reports whether a restore needs the event, either to replay its command or to report that its change was lost.
 func (e Event) MattersToRestore() bool {
 	return len(e.Command) > 0 || e.BringsMaterial() || e.survivesNewEpoch() || e.evidence() != nil
 }
 
 const (
 	verifyFactor Action = "factor.verify"
-	resetFactor  Action = "factor.reset" // it stops a stolen device, but lets anyone with the credential enrol another
+	// resetFactor both removes and adds access. It stops a stolen device, but it lets anyone who has the credential enrol another device.
+	resetFactor Action = "factor.reset"
 )
 
-// survivesNewEpoch reports whether the event records an administrative change that a new epoch would not undo anyway.
+// survivesNewEpoch reports whether the event records an administrative change that should outlast a restore. Every restore starts a new
+// epoch, which undoes some changes anyway. Losing one of those changes does not matter.
 func (e Event) survivesNewEpoch() bool {
 	switch e.Action {
-	case abortCeremony: // the shares that it dealt may still open the master key
+	// An aborted ceremony still matters, because the shares that it dealt may still open the master key.
+	case abortCeremony:
 		return true
-	case verifyFactor: // the first code completes an enrolment
+	// The first accepted code completes the enrolment of a second factor, which is an administrative change.
+	case verifyFactor:
 		return e.To == "verified"
 	}
 	if e.Action.Deed().Has(ofEpoch) {
@@ -55,8 +62,10 @@ func (e Event) survivesNewEpoch() bool {
 	return e.Action.Urgency() == Administrative && e.Action.On() != "node" && e.Action.On() != "ceremony"
 }
 
-// Replay applies the restrictions of a lost log to a state that no node serves yet. It does not trust the outcome that a command's replay
-// method reports: it sees every refusal, and compares the events of each replay with the events of the lost entry.
+// Replay applies the restrictions in a lost log, such as revocations, to a restored state. No node may be serving that state yet.
+//
+// Replay does not trust the outcome that a command's replay method reports. It sees for itself every refusal during the replay, and it
+// compares the new events with the events of the lost entry.
 func (m *Machine) Replay(now Time, by Actor, lost LostLog) (done Replay, events []Event, err error) {
 	level, err := lost.level()
 	if err != nil {
@@ -64,7 +73,8 @@ func (m *Machine) Replay(now Time, by Actor, lost LostLog) (done Replay, events 
 	}
 	for m.work.FeatureLevel() < level {
 		raise := RaiseFeatureLevel{Level: m.work.FeatureLevel() + 1}
-		for _, id := range m.work.nodes.Keys() { // the only member runs this program
+		// The restored cluster has only one member, which runs this program and so supports FeatureLevel.
+		for _, id := range m.work.nodes.Keys() {
 			raise.Nodes = append(raise.Nodes, NodeLevel{id, FeatureLevel})
 		}
 		result, raised := m.ApplyAlone(m.work.applied+1, Entry{Command: raise, Actor: by, Time: now})
@@ -83,7 +93,8 @@ func (m *Machine) Replay(now Time, by Actor, lost LostLog) (done Replay, events 
 	return done, events, nil
 }
 
-// level is the highest feature level that the lost cluster is known to have reached. It fails unless every command can be decoded.
+// level returns the highest feature level that the lost cluster is known to have reached. It fails if any command in the log cannot be
+// decoded.
 func (l LostLog) level() (uint32, error) {
 	level := l.Level
 	for _, e := range l.Events {
@@ -104,7 +115,8 @@ func (l LostLog) level() (uint32, error) {
 	return level, nil
 }
 
-// replayEntry replays and judges the events of one lost entry, and returns the new events.
+// replayEntry replays one entry of the lost log, given as its events. It records in done what was reproduced and what was lost, and returns
+// the events that the replay emitted.
 func (done *Replay) replayEntry(m *Machine, now Time, lost []Event, sparse bool) (events []Event) {
 	reproduced := map[effect]bool{}
 	missing := func(e Event) bool { return e.survivesNewEpoch() && !reproduced[e.effect()] && !m.work.accountsFor(e) }
@@ -131,7 +143,8 @@ func (done *Replay) replayEntry(m *Machine, now Time, lost []Event, sparse bool)
 			done.Added = append(done.Added, e)
 		}
 		switch idle := taken == (Taken{}) && len(r.events)+len(r.reservations) == 0; {
-		case idle && m.work.AddsAccess(e): // the report must not show it as a restriction to repeat
+		// The command had only added access. Report it as lost, so that the report does not show it as a restriction to repeat.
+		case idle && m.work.AddsAccess(e):
 			done.Lost = append(done.Lost, e)
 		case taken != (Taken{}) || e.survivesNewEpoch() || e.Action.Urgency() == Routine:
 			changed := slices.ContainsFunc(r.events, func(e Event) bool { return e.Action != "key.hold" })
@@ -147,20 +160,22 @@ func (done *Replay) replayEntry(m *Machine, now Time, lost []Event, sparse bool)
 	return events
 }
 
-// commandToReplay returns the command that an event carries or describes, or nil.
+// commandToReplay returns the command that repeats an event's change, or nil if there is none. The command is either stored in the event or
+// rebuilt from the event's fields.
 func (e Event) commandToReplay() Command {
 	switch evidence := e.evidence(); {
 	case evidence != nil:
 		return *evidence
 	case len(e.Command) > 0:
-		return must(DecodeCommand(e.Command)) // LostLog.level has decoded it
+		return must(DecodeCommand(e.Command)) // cannot fail: LostLog.level has already decoded this command
 	case e.Action == ActionOf(SetMount{}):
 		return SetMount{e.mountSettings()}
 	}
 	return nil
 }
 
-// judge corrects the outcome that a replay method has claimed. differs reports that an event of the lost entry was not reproduced.
+// judge corrects the outcome t that a command's replay method has reported, using what the restore has observed itself. The caller sets
+// differs if the replay failed to reproduce an event of the lost entry.
 func (r *restore) judge(t Taken, differs bool) Taken {
 	switch {
 	case t.Why != "":
@@ -175,8 +190,9 @@ func (r *restore) judge(t Taken, differs bool) Taken {
 	return t
 }
 
-// noteDoubtfulLists adds a note for each allow list in a wallet's rules that the lost cluster may have replaced by another list of the same
-// name.
+// noteDoubtfulLists warns about allow lists whose restored addresses may be out of date. A wallet's rules refer to a list by name, and the
+// lost cluster may have deleted that list and created another with the same name. Each list for which that is possible gets a note in the
+// restore's report.
 func (r *restore) noteDoubtfulLists(rules *WalletRules, lost []Event, sparse bool) {
 	for _, name := range rules.allowLists() {
 		deleted := func(e Event) bool { return e.Subject == listSubject(name) && e.To == "deleted" }
@@ -186,7 +202,7 @@ func (r *restore) noteDoubtfulLists(rules *WalletRules, lost []Event, sparse boo
 	}
 }
 
-// effect is what an event has in common with the event of its replay.
+// effect holds the fields that are equal in a lost event and in the event that its replay emits. It is used to match the two.
 type effect struct {
 	action              Action
 	subject, to, member string
@@ -201,8 +217,9 @@ func (e Event) effect() effect {
 	return f
 }
 
-// accountsFor reports whether a lost event needs no report of its own. That is so if the state has reached the event's feature level, if
-// the credential that it revoked does not work here, if its second factor is enrolled, or if its key or version is lost as a whole.
+// accountsFor reports whether a lost event can be left out of the restore's report. That is so in four cases. The event is about a key or
+// version that was lost as a whole. It raised the feature level, and this state has reached that level. It enrolled a second factor, and
+// this state has the enrolment. Or it revoked a credential that does not work in this state anyway.
 func (s *State) accountsFor(e Event) bool {
 	if name, ofKey := cutKey(e.Subject); ofKey {
 		return s.KeyRecord(name).lacks(e.Version)
@@ -220,7 +237,8 @@ func (e Event) isAboutCredential() bool {
 	return slices.Contains([]string{"certificate", "token", "passkey"}, e.Action.On()) && e.SubjectID != ""
 }
 
-// revocationOf returns the command that revokes the credential of an event, or nil if it is unknown or revoked already.
+// revocationOf returns a command that revokes the credential which an event is about. It returns nil if this state does not know the
+// credential, or if the credential is already revoked.
 func (s *State) revocationOf(e Event) Command {
 	if p, has := s.passkeys.Get(e.SubjectID); has {
 		return RevokePasskeys{Who: p.Holder.Who, ID: p.ID(), Reason: e.Reason}
@@ -231,8 +249,8 @@ func (s *State) revocationOf(e Event) Command {
 	return nil
 }
 
-// repeatRevocations revokes every credential that the lost entry revoked. The entry's command may have reached
-// those credentials through a record that the restored state lacks, such as a renewed certificate.
+// repeatRevocations revokes each credential that the events of a lost entry show as revoked. Replaying the entry's command is not enough:
+// the command may have found those credentials through a record that the restored state lacks, such as a renewed certificate.
 func (r *restore) repeatRevocations(lost []Event, sparse bool) {
 	for _, e := range lost {
 		if !e.isAboutCredential() || e.To != "revoked" {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// These are the parts of ChangeRequest.Why that ReadNotes knows. The state stores that text, so they never change.
+// These are the texts that ReadNotes recognises in ChangeRequest.Why. That field is stored in the state, so the texts must never change.
 const (
 	noteNewCredential  = "the requester's credential is new, and was issued by %v" //nolint:gosec // a sentence, and no credential
 	noteKnownElsewhere = "version %v is known elsewhere: who has it can %v without the cluster"
@@ -19,21 +19,25 @@ const (
 	causeTotal       = "the total %v would be above %v %v in %v"
 )
 
-// Note is what the state machine has added to a request beside its cause.
+// Note is a remark that the state machine has added to a request for its approvers. It is separate from the request's cause, which says why
+// the command needs approval.
 type Note struct {
 	Text  string
 	Warns bool
 }
 
-// ReadNotes divides the stored ChangeRequest.Why of a command into its cause, which is nil if it has none, and its notes.
+// ReadNotes parses the text stored in ChangeRequest.Why for command c. It returns the cause, which says why the command needs approval, and
+// the notes that follow the cause. The cause is nil if the text has none.
 //
-// A cause can quote users' text, and so can the members of groups. The groups therefore stay one note, and the other notes are taken
-// from the end, in the one order in which they are written. Text that only looks like a note stays inside what quotes it.
+// Both the cause and the lists of group members can contain text that users chose, and such text must not be mistaken for a note. All
+// groups are therefore returned as a single note. The other notes are taken from the end of the text, and only in the fixed order in which
+// they are written. User text that imitates a note thus stays inside the cause or the group that quotes it.
 func ReadNotes(c Command, why string) (cause Phrase, notes []Note) {
 	const separator = "; "
 	rest := separator + why
 	switch c.(type) {
-	case ChangeGrants, RequireApproval, SetWalletRules, UpdateClass, SetKeyClass: // see execution.named
+	// Only these commands have a note that lists groups: see execution.named.
+	case ChangeGrants, RequireApproval, SetWalletRules, UpdateClass, SetKeyClass:
 		after := strings.TrimPrefix(rest, separator+causeNewMessages)
 		if message, err := strconv.QuotedPrefix(after); err == nil {
 			after = after[len(message):]
@@ -48,7 +52,8 @@ func ReadNotes(c Command, why string) (cause Phrase, notes []Note) {
 			break
 		}
 		last := rest[i+len(separator):]
-		if !strings.ContainsAny(last, `")`) && matchFormat(format.Text, last) != nil { // these characters close users' text
+		// Quoted user text ends with a quotation mark or a parenthesis, so a part that contains either character is not taken for a note.
+		if !strings.ContainsAny(last, `")`) && matchFormat(format.Text, last) != nil {
 			rest, notes = rest[:i], slices.Insert(notes, 0, Note{last, format.Warns})
 		}
 	}
@@ -88,7 +93,7 @@ func matchFormat(format, text string) (values []string) {
 	return nil
 }
 
-// phraseOf puts a value in the place of each %v of a format.
+// phraseOf builds a Phrase from a format, by replacing each %v with the next value.
 func phraseOf(format string, values ...Value) (p Phrase) {
 	for _, v := range values {
 		literal, rest, _ := strings.Cut(format, "%v")
@@ -97,8 +102,8 @@ func phraseOf(format string, values ...Value) (p Phrase) {
 	return append(p, format)
 }
 
-// markAddresses marks the hexadecimal addresses in a stored or signed text of a wallet. It stops at the first quotation mark, because
-// users' text follows it.
+// markAddresses turns a stored or signed text about a wallet into a Phrase in which each hexadecimal address has the type Address. It stops
+// looking at the first quotation mark, because the text after that mark may come from a user.
 func markAddresses(text string) (p Phrase) {
 	const digits = 40
 	for {

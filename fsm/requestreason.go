@@ -1,8 +1,9 @@
 package fsm
 
-// ExplainRequest adds the requester's reason to an open request whose command has no field for a reason. The
-// reason is not among the bytes that approvers sign, so a repeated transfer finds its request with or without the
-// reason. The reason can be set only once, because approvers may have read it.
+// ExplainRequest adds the requester's reason to an open request. It is for commands that have no field for a reason.
+//
+// The reason is not part of what approvers sign. A transfer that is sent again therefore matches its open request, whether or not it comes
+// with the reason. The reason can be set only once, because approvers may already have read it.
 type ExplainRequest struct {
 	ID     string `cbor:"1,keyasint,omitempty"`
 	Reason string `cbor:"2,keyasint,omitempty"`

@@ -8,11 +8,13 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// requestTable holds requests in the order of their keys. It is an interface for the same reason as sorted.
+// requestTable holds the requests that the state remembers in order to detect retries, sorted by requestKey. It is an interface to keep
+// compilation fast, as explained at the type sorted.
 type requestTable interface {
 	get(requestKey) (request, bool)
 	set(request) (replaced bool)
-	// popBefore removes the first request if its id is dated before the given time, and returns the actor who made it.
+	// popBefore removes the oldest request if the timestamp in its id is before the given time. It returns the actor who made the request,
+	// and reports whether it removed a request.
 	popBefore(Time) (Actor, bool)
 	scan(func(request) bool)
 	Len() int
@@ -23,7 +25,7 @@ type requestTable interface {
 type packedRequest struct {
 	actor   unique.Handle[Actor]
 	keyID   KeyID
-	rest    *request // the remaining fields; nil if all are zero
+	rest    *request // the request's other fields; nil if they are all zero
 	index   uint64
 	hash    [32]byte
 	id      binaryUUID
@@ -40,7 +42,7 @@ func (r request) pack() *packedRequest {
 	p.keyID, p.index, p.version = r.Result.KeyID, r.Result.Index, r.Result.Version
 	r.Key, r.Hash, r.Result.KeyID, r.Result.Index, r.Result.Version = "", [32]byte{}, "", 0, 0
 	if r != (request{}) {
-		rest := r // so that r stays on the stack
+		rest := r // taking the address of a copy lets r stay on the stack
 		p.rest = &rest
 	}
 	return p
@@ -69,7 +71,8 @@ func (t packedRequests) Len() int           { return t.tree.Len() }
 func (t packedRequests) copy() requestTable { return packedRequests{t.tree.Copy()} }
 
 func (t packedRequests) get(key requestKey) (request, bool) {
-	if len(key) < requestIDLength || !isUUID(string(key.id())) { // State.Remembers takes ids that nobody has checked
+	// The id may be malformed, because State.Remembers passes on ids that have not been validated.
+	if len(key) < requestIDLength || !isUUID(string(key.id())) {
 		return request{}, false
 	}
 	p, found := t.tree.Get(packedKey(key))
@@ -100,15 +103,17 @@ func (t packedRequests) scan(yield func(request) bool) {
 	t.tree.Scan(func(p *packedRequest) bool { return yield(p.unpack()) })
 }
 
-// ordinaryRequests is the kind of requests.ordinary. Its records are unpacked requests.
+// ordinaryRequests returns the row of the table kinds that says how State.requests.ordinary is copied, written and restored. Snapshots hold
+// the requests in their unpacked form.
 func ordinaryRequests(number byte) kind {
 	return kind{
 		number: number,
 		row:    reflect.TypeFor[request](),
 		init:   func(s *State) { s.requests.ordinary = newRequestTable() },
 		copy:   func(from, to *State) { to.requests.ordinary = from.requests.ordinary.copy() },
-		scan: func(s *State, yield func(any) bool) { // any is the type of the rows of a kind
-			var row request // callers do not retain a row, so it can be reused
+		// yield takes a value of type any, because this signature is shared by all kinds of record.
+		scan: func(s *State, yield func(any) bool) {
+			var row request // reused for every request, because callers do not retain it
 			s.requests.ordinary.scan(func(r request) bool {
 				row = r
 				return yield(&row)

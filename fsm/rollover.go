@@ -6,15 +6,16 @@ import (
 	"time"
 )
 
-// A class with PublishBefore replaces a signing key in the order of RFC 7583: publish, wait, switch, wait, withdraw. No rule here
-// checks the feature level, because no class has the setting below level 5.
+// A class with PublishBefore replaces a signing key in the order of RFC 7583: publish the new version, wait, switch to it, wait, and
+// withdraw the old version. The rules in this file do not check the feature level, because no class can have PublishBefore below level 5.
 
 const (
-	// MaxTokenLife bounds the lifetime of a JWT, because no token is recorded or can be revoked.
+	// MaxTokenLife is the longest lifetime of a JWT. The limit is needed because the cluster does not record JWTs, and cannot revoke them.
 	MaxTokenLife = day
-	// switchAllowance is the time allowed for requests that chose the old version to finish, because a scheduled switch has no barrier.
+	// switchAllowance is how long requests may still be signing with the old version after a scheduled switch to a new version. The
+	// allowance is needed because such a switch does not wait for the nodes with a barrier.
 	switchAllowance = time.Hour
-	// recheckDelay is how long a step is postponed for an obstacle that has no date.
+	// recheckDelay is how long a scheduled step is postponed when it is not known how long the step must wait.
 	recheckDelay = day
 )
 
@@ -25,15 +26,17 @@ func Signs(algorithm string) bool {
 	return rsa || family == "ecdsa" || family == "ed25519" || strings.HasPrefix(algorithm, "ml-dsa-")
 }
 
-// RollsOver reports whether the class rotates the key, and publishes each version before it signs. The class may be nil.
+// RollsOver reports whether class c rotates the key by publishing each new version some time before that version signs. c may be nil.
 func (k *Key) RollsOver(c *Class) bool {
 	return c != nil && c.PublishBefore != 0 && k.Kind().PublishesAhead && Signs(k.Algorithm) && !k.NoRotation && !k.Name.Own()
 }
 
-// getsSuccessors reports whether the schedule replaces the key's versions, by its class or by a standing order.
+// getsSuccessors reports whether the schedule creates each new version of the key ahead of its use. That happens if the class rolls the key
+// over (see RollsOver), or if the key is a CA with automatic renewal.
 func (k *Key) getsSuccessors(c *Class) bool { return k.Renewal != nil || k.RollsOver(c) }
 
-// publicationDate is when the successor of the primary version is created, so that it takes over after the rotation period.
+// publicationDate returns when the key's next version must be created and published. The date is early enough for that version to take over
+// when the primary version's rotation period ends.
 func (k *Key) publicationDate(c *Class, primary *KeyVersion) Time {
 	period := c.RotateEvery
 	if k.RotateEvery != 0 {
@@ -42,7 +45,8 @@ func (k *Key) publicationDate(c *Class, primary *KeyVersion) Time {
 	return primary.ActivatedAt.Add(max(period-c.PublishBefore, 0))
 }
 
-// publishSuccessor adds a version that becomes primary after wait, when relying parties have had time to fetch its public key.
+// publishSuccessor adds a new version to the key, and schedules it to become the primary version after wait. The delay gives relying
+// parties time to fetch the new public key.
 func (k Key) publishSuccessor(x *execution, m Material, wait time.Duration, detail string) {
 	k.addVersion(x, m, x.state.now.Add(wait), "key.rotate", origin{}, detail)
 	k, _ = x.state.Key(k.Name)
@@ -51,7 +55,8 @@ func (k Key) publishSuccessor(x *execution, m Material, wait time.Duration, deta
 	k.putVersion(x, v)
 }
 
-// switchDate is when a waiting version takes over. A published successor replaces a compromised version at once.
+// switchDate returns when the waiting version v takes over. That is normally its planned date. If the primary version is compromised, a
+// successor that is already published takes over at once.
 func (k *Key) switchDate(v *KeyVersion) Time {
 	if v.PublishFor != 0 && v.Version > k.Primary {
 		if reported := k.VersionRecord(k.Primary).CompromisedAt; !reported.IsZero() {
@@ -61,12 +66,14 @@ func (k *Key) switchDate(v *KeyVersion) Time {
 	return v.plannedSwitch()
 }
 
-// publicKeysWithheld reports whether a key's public keys are missing from what relying parties fetch.
+// publicKeysWithheld reports whether relying parties are unable to fetch a key's public keys, because the key is suspended, locked down or
+// held.
 func (s *State) publicKeysWithheld(k *Key) bool {
 	return k.stopped() || s.cluster.Lockdown(k) != nil || s.cluster.Hold.Holds(k)
 }
 
-// KeysPublishingSuccessor returns the keys whose successor is waiting for relying parties to fetch it.
+// KeysPublishingSuccessor returns the keys that have a published new version which has not taken over yet. Such a version is waiting for
+// relying parties to fetch its public key.
 func (s Schedule) KeysPublishingSuccessor() (keys []KeyName) {
 	s.walk(lane{kind: DueActivate}, func(d Due) bool {
 		if k := s.state.KeyRecord(KeyName(d.Subject)); k.VersionRecord(d.Version).PublishFor != 0 {
@@ -77,8 +84,8 @@ func (s Schedule) KeysPublishingSuccessor() (keys []KeyName) {
 	return keys
 }
 
-// restartPublication restarts, from since, the wait of these keys' successors, because relying parties could not fetch them before that
-// time.
+// restartPublication delays the new versions that are waiting to take over in the given keys. Relying parties could not fetch their public
+// keys before the time since, so each version's publication period starts again at that time.
 func (x *execution) restartPublication(since Time, keys []KeyName) {
 	for _, name := range keys {
 		k, _ := x.state.Key(name)
@@ -97,7 +104,8 @@ func (x *execution) restartPublication(since Time, keys []KeyName) {
 	}
 }
 
-// withheldSuccessors returns the keys that are withheld, and whose successor the entry's command may publish again.
+// withheldSuccessors returns the keys whose publication the current command may resume, for example by lifting a lockdown. It includes only
+// keys whose public keys are withheld now, or whose waiting version is suspended.
 func (x *execution) withheldSuccessors() []KeyName {
 	var keys []KeyName
 	switch c := x.entry.Command.(type) {
@@ -113,7 +121,8 @@ func (x *execution) withheldSuccessors() []KeyName {
 	})
 }
 
-// issuedUntil returns the time by which every token or certificate that a replaced version may have issued has expired.
+// issuedUntil returns a time by which all tokens and certificates of the replaced version v have expired. The time also covers those that
+// the version may have issued without a surviving record.
 func (s Schedule) issuedUntil(k *Key, v *KeyVersion) Time {
 	replaced := k.lastWrite(v)
 	if k.Issues == IssuesJWT {
@@ -128,7 +137,9 @@ func (s Schedule) issuedUntil(k *Key, v *KeyVersion) Time {
 	}
 	lost := s.state.cluster.Unaccounted
 	chain, certified := issuers.Of(k.Name).Chain(v.Version)
-	// Only the latest restore is known. A version that was replaced before it may have lost certificates in an earlier restore.
+	// A restore can lose records of certificates, and the state has only the time of the latest restore. Even a version that was replaced
+	// before that time may have lost records in an earlier restore. So the records count as complete only for a version that was generated
+	// here after the latest restore.
 	switch complete := !v.Imported && lost.Before(v.CreatedAt); {
 	case complete:
 	case certified:
@@ -139,15 +150,16 @@ func (s Schedule) issuedUntil(k *Key, v *KeyVersion) Time {
 	return last
 }
 
-// needsUnpublishing reports whether the schedule has yet to stop publishing a replaced version of an issuer. An imported
-// SSH CA stays published, because it may have signed certificates that never expire.
+// needsUnpublishing reports whether v is a replaced version of an issuer that the schedule must still withdraw from publication. An
+// imported version of an SSH CA is never withdrawn, because it may have signed certificates that never expire.
 func (k *Key) needsUnpublishing(c *Class, v *KeyVersion) bool {
 	replaced := v.Version < k.Primary && v.State > StatePreActive && v.State < StateDestroyScheduled
 	unbounded := v.Imported && k.Issues == IssuesSSH
 	return k.Issues != "" && replaced && !unbounded && v.IssuedUntil.IsZero() && (c.AutoDestroy != 0 || k.getsSuccessors(c))
 }
 
-// unpublishVersion deactivates an issuer's replaced version, so that it is no longer published, and records when the version is finished.
+// unpublishVersion deactivates a replaced version of an issuer, so that its public key is no longer published. It also records in
+// IssuedUntil when the version is finished, which is when everything that it issued has expired.
 func (k Key) unpublishVersion(x *execution, n Version) error {
 	v, _ := k.Version(n)
 	order := ChangeKey{Name: k.Name, Version: n, Action: ActionDeactivate, Reason: "its successor has taken over"}
@@ -164,7 +176,8 @@ func (k Key) unpublishVersion(x *execution, n Version) error {
 	return nil
 }
 
-// changeUnderOwnAction makes a change that a class has ordered, and logs it under the change's own action.
+// changeUnderOwnAction applies a change that the schedule makes on behalf of a class. Its event names the action of the change itself, such
+// as a deactivation, instead of the action of the scheduler's command.
 func (c ChangeKey) changeUnderOwnAction(x *execution, k Key) {
 	due := x.deed
 	x.deed = c.Action.Deed()

@@ -8,22 +8,34 @@ import (
 	"time"
 )
 
-// State.marks indexes the keys that reads look for by something other than their name. The index is derived from the keys, and
-// Apply never reads it. Its entries have the same form as the schedule's entries. An ordinary active key has no entry.
+// State.marks is an index that lets queries find keys by something other than their name, such as their state. An entry of the index is
+// called a mark, and has the same form as an entry of the schedule. An ordinary active key has no marks. The index is derived from the
+// keys, and Apply never reads it. These are the kinds of mark.
 const (
-	markObject    DueKind = iota // a KMIP object, at its deactivation date
-	markEnded                    // at the latest deactivation, end of processing, compromise or destruction of a version
-	markHeld                     // see Key.heldByName
-	markWatched                  // a key with a Lapsed loss, or with at least manyVersions versions
-	markUndecided                // a key with a version that is kept because of a call
-	markState                    // markState+state: see Key.ListedAs
+	// markObject marks a KMIP object. The mark's time is the object's deactivation date.
+	markObject DueKind = iota
+	// markEnded marks a key with a version that was deactivated, compromised or destroyed, or whose processing has ended. The mark's time
+	// is that of the latest such change.
+	markEnded
+	// markHeld marks a key that stays held until it is released by name: see Key.heldByName.
+	markHeld
+	// markWatched marks a key that still refuses callers because a date has passed (see Loss.Lapsed). It also marks a key with at least
+	// manyVersions versions.
+	markWatched
+	// markUndecided marks a key with a version that is kept from destruction because a call showed that it is still needed.
+	markUndecided
+	// markState is the base of the marks for key states. A key has the mark markState+s for each state s that Key.ListedAs yields, except
+	// StateActive.
+	markState
 )
 
-// endedMarkRetention is the age beyond which a markEnded is not stored. It exceeds the 30 days that alerts look back.
+// endedMarkRetention is the greatest age at which a markEnded is still added to the index. It is longer than the 30 days that alerts look
+// back.
 const endedMarkRetention = 35 * 24 * time.Hour
 
-// ListedAs yields the states under which a search finds the key, possibly with duplicates. A version other than the primary
-// counts if it is or will be in use, is compromised, or is about to be lost with all that it encrypted.
+// ListedAs yields the states under which a search by state finds the key, possibly with duplicates. It always yields the state of the
+// primary version. It yields the state of another version if that version is in use or will be, is compromised, or is about to be
+// destroyed, which loses all that it encrypted.
 func (k *Key) ListedAs(yield func(KeyState) bool) {
 	for i := range k.Versions {
 		v := &k.Versions[i]
@@ -34,7 +46,7 @@ func (k *Key) ListedAs(yield func(KeyState) bool) {
 	}
 }
 
-// updateMarks adds the key's marks if by is positive, and otherwise removes them.
+// updateMarks adds the key's entries to the index State.marks if by is positive. Otherwise it removes them.
 func (k *Key) updateMarks(s *State, by int) {
 	if k.Destroyed() {
 		return
@@ -68,12 +80,13 @@ func (k *Key) updateMarks(s *State, by int) {
 	}
 }
 
-// lastEnded returns a time that is not earlier than any compromise or past Loss of the key's versions.
+// lastEnded returns an upper bound for the last time at which a version of the key was compromised or lost a use (see Loss).
 func (k *Key) lastEnded() (at Time) {
 	for i := range k.Versions {
 		at = max(at, k.Versions[i].CompromisedAt)
 	}
-	for _, l := range k.pastLosses(new(Class)) { // a class's periods can only make a loss earlier
+	// An empty class is enough for an upper bound, because the periods of the real class can only make a loss earlier.
+	for _, l := range k.pastLosses(new(Class)) {
 		at = max(at, l.At)
 	}
 	return at
@@ -83,21 +96,22 @@ func (k *Key) lastEnded() (at Time) {
 // still test each key. The zero value includes all keys. A Shortlist is valid only for the state that returned it.
 type Shortlist struct{ ranges []indexRange }
 
-// indexRange selects the entries of an index that have the same class and kind as first, and a time between first.at and last.
+// indexRange is a range of entries in State.marks or in the schedule. The entries have the same class and kind as first, and their times
+// run from first.at to last.
 type indexRange struct {
 	index sortedDues
 	first dueEntry
 	last  Time
 }
 
-// The bounds of an open indexRange.
+// minTime and maxTime are the bounds of an indexRange that has no limit in time.
 const minTime, maxTime = Time(math.MinInt64), Time(math.MaxInt64)
 
 func (s *State) markRange(kind DueKind, from, to Time) indexRange {
 	return indexRange{s.marks, dueEntry{kind: kind, at: from}, to}
 }
 
-// ShortlistStates selects the keys that are ListedAs one of the states.
+// ShortlistStates selects the keys for which Key.ListedAs yields one of the given states.
 func (s *State) ShortlistStates(states ...KeyState) (list Shortlist) {
 	if !slices.Contains(states, StateActive) {
 		for _, state := range states {
@@ -112,12 +126,13 @@ func (s *State) ShortlistObjects() Shortlist {
 	return Shortlist{[]indexRange{s.markRange(markObject, minTime, maxTime)}}
 }
 
-// ShortlistUndecided selects the keys with a version that is Schedule.UndecidedEvidence.
+// ShortlistUndecided selects the keys with a version that is kept because of a call, and may be waiting for a person's decision: see
+// Schedule.UndecidedEvidence.
 func (s *State) ShortlistUndecided() Shortlist {
 	return Shortlist{[]indexRange{s.markRange(markUndecided, 0, 0)}}
 }
 
-// ShortlistEnded selects the keys with a version that was compromised, or lost a use by the schedule, at or after since.
+// ShortlistEnded selects the keys with a version that was compromised or lost a use (see Loss) at or after the time since.
 func (s *State) ShortlistEnded(since Time) Shortlist {
 	if since < s.now.Add(-endedMarkRetention) {
 		return Shortlist{}
@@ -125,7 +140,8 @@ func (s *State) ShortlistEnded(since Time) Shortlist {
 	return Shortlist{[]indexRange{s.markRange(markEnded, since, maxTime)}}
 }
 
-// ShortlistLosses selects the keys with a Loss that is Within d of now or has Lapsed, and the keys that are near their limit of versions.
+// ShortlistLosses selects the keys that may need a warning. These are the keys with a Loss less than d before or after now (Loss.Within),
+// the keys that still refuse callers after a Loss (Loss.Lapsed), and the keys that are near their limit of versions.
 func (s *State) ShortlistLosses(now Time, d time.Duration) Shortlist {
 	list := s.ShortlistEnded(now.Add(-d))
 	if list.ranges != nil {
@@ -135,16 +151,18 @@ func (s *State) ShortlistLosses(now Time, d time.Duration) Shortlist {
 	return list
 }
 
-// ShortlistDue selects the keys whose Calendar or Fates have a future date that is not after until.
+// ShortlistDue selects the keys that have something planned between now and until, according to their Calendar or their Fates.
 func (s *State) ShortlistDue(until Time) Shortlist {
 	unscheduled := s.markRange(markHeld, 0, 0)
 	return Shortlist{append(s.scheduledRanges(until, DueRotate, DueRenew, DueDeactivate, DueProcessingEnd, DueRetire, DueDestroy),
 		unscheduled)}
 }
 
-// scheduledRanges returns the ranges of the schedule that hold dates of the given kinds up to until. The schedule has
-// only a version's next step, which is enough because no recipient period ends before its originator period. The
-// schedule lacks the later dates of pre-active versions, so all keys with a pre-active version are included.
+// scheduledRanges returns index ranges that cover every key with a date of the given kinds up to until.
+//
+// The schedule holds only the next step of each version. For most versions that is enough, because a recipient period never ends before the
+// originator period. It is not enough for a pre-active version, whose later dates are missing, so every key with a pre-active version is
+// included.
 func (s *State) scheduledRanges(until Time, kinds ...DueKind) []indexRange {
 	all := s.ShortlistStates(StatePreActive).ranges
 	for _, l := range s.Schedule().lanes() {
@@ -155,7 +173,8 @@ func (s *State) scheduledRanges(until Time, kinds ...DueKind) []indexRange {
 	return all
 }
 
-// names returns the chosen names in order. It reports false if the list has more than limit entries.
+// names returns, in sorted order, the key names in the shortlist for which chosen returns true. It gives up and returns false if the
+// shortlist includes all keys, or has more than limit entries.
 func (l Shortlist) names(limit int, chosen func(KeyName) bool) (all []KeyName, short bool) {
 	for _, r := range l.ranges {
 		r.index.Ascend(r.first, func(e dueEntry) bool {
@@ -175,16 +194,19 @@ func (l Shortlist) names(limit int, chosen func(KeyName) bool) (all []KeyName, s
 	return slices.Compact(all), true
 }
 
-// KeyWalk says which keys State.Walk visits. The zero value visits all that are not destroyed.
+// KeyWalk says which keys State.Walk visits. The zero value visits all keys that are not destroyed.
 type KeyWalk struct {
-	Among     Shortlist
-	Prefix    string
-	After     KeyName
-	Destroyed bool               // destroyed keys too, to which Among does not apply
-	Wanted    func(KeyName) bool // sees each name before its record is touched; nil: all
+	Among  Shortlist
+	Prefix string
+	After  KeyName
+	// Destroyed makes the walk visit destroyed keys too. Among does not filter the destroyed keys.
+	Destroyed bool
+	// Wanted filters keys by name, before their records are read. If it is nil, every name passes.
+	Wanted func(KeyName) bool
 }
 
-// Walk visits keys by name. A key and its Versions are valid only until the next step. To keep a key, get it from KeyRecord.
+// Walk yields the keys that w selects, sorted by name. A yielded key and its Versions are valid only until the next iteration. To keep a
+// key for longer, get it from KeyRecord.
 func (s *State) Walk(w KeyWalk) iter.Seq[*Key] {
 	return func(yield func(*Key) bool) {
 		var buffer Key
@@ -217,7 +239,8 @@ func (w KeyWalk) chooses(name KeyName) bool {
 	return name > w.After && strings.HasPrefix(string(name), w.Prefix) && (w.Wanted == nil || w.Wanted(name))
 }
 
-// walkTable yields the entries that w chooses from the table of keys or the table of tombstones.
+// walkTable yields the entries of a table whose names pass the filters of w. The table is either that of the keys or that of the
+// tombstones.
 func walkTable[V *storedKey | string](table sorted[KeyName, V], w KeyWalk) iter.Seq2[KeyName, V] {
 	return func(yield func(KeyName, V) bool) {
 		table.Ascend(max(w.After, KeyName(w.Prefix)), func(name KeyName, v V) bool {
@@ -227,7 +250,8 @@ func walkTable[V *storedKey | string](table sorted[KeyName, V], w KeyWalk) iter.
 }
 
 func (s *State) walkStored(w KeyWalk) iter.Seq2[KeyName, *storedKey] {
-	// If more than an eighth of the keys are listed, a scan fills a page sooner than the list is sorted.
+	// A long shortlist is not worth using. If it has more than an eighth of all keys, scanning the table fills a page of results faster
+	// than sorting the shortlist would.
 	const alwaysShort, share = 256, 8
 	names, short := w.Among.names(max(alwaysShort, s.keys.Len()/share), w.chooses)
 	if !short {

@@ -12,15 +12,15 @@ const (
 	ActionWithdrawSignOff Action = "key.withdraw-sign-off"
 )
 
-// SignOffRecord is the latest statement that nobody needs a version.
+// SignOffRecord records the latest sign-off of a key version. A sign-off is a statement that the version is no longer needed.
 type SignOffRecord struct {
 	At           Time      `cbor:"1,keyasint,omitempty"`
 	By           Actor     `cbor:"2,keyasint,omitempty"`
-	WithdrawnAt  Time      `cbor:"3,keyasint,omitempty"` // zero while the sign-off stands
+	WithdrawnAt  Time      `cbor:"3,keyasint,omitempty"` // zero unless the sign-off was withdrawn
 	WithdrawnFor FateCause `cbor:"4,keyasint,omitempty"`
 }
 
-// withdrawnCopy returns a withdrawn copy of the record, which may be nil.
+// withdrawnCopy returns a copy of the record that is marked as withdrawn. The receiver may be nil.
 func (r *SignOffRecord) withdrawnCopy(at Time, cause FateCause) *SignOffRecord {
 	was := cmp.Or(r, new(SignOffRecord))
 	return &SignOffRecord{At: was.At, By: was.By, WithdrawnAt: at, WithdrawnFor: cause}
@@ -35,15 +35,18 @@ func (v *KeyVersion) SignedOff() bool {
 	return v.SignOff != nil && v.SignOff.WithdrawnAt.IsZero() && v.State < StateDestroying
 }
 
-// SignOff states that nobody needs the versions below Below, or the single version that Version names. It changes
-// no version's state. A version that is signed off already keeps its date, so a job can repeat the command.
+// SignOff states that old versions of a key are no longer needed. It covers either all versions lower than the field Below, or the one
+// version in the field Version. It does not change the state of any version. A version that is already signed off keeps the date of its
+// sign-off, so a job can safely repeat the command.
 type SignOff struct {
 	Name   KeyName `cbor:"1,keyasint,omitempty"`
 	Below  Version `cbor:"2,keyasint,omitempty"`
 	Reason string  `cbor:"3,keyasint,omitempty"`
-	// Grant is the id of the caller's grant of ActionSignOff. Without a grant, the command needs the approvals to destroy the key.
+	// Grant is the id of the grant that gives the caller ActionSignOff. Without such a grant, the command needs the same approvals as
+	// destroying the key.
 	Grant string `cbor:"4,keyasint,omitempty"`
-	// Version is set instead of Below. Naming a version overrules the evidence that it is needed, so a grant is not enough.
+	// Version signs off a single version, and is set instead of Below. This overrules any evidence that the version is still needed, so it
+	// needs the approvals to destroy the key even if the caller has a grant.
 	Version Version `cbor:"5,keyasint,omitempty" level:"6"`
 }
 
@@ -72,7 +75,8 @@ func (c SignOff) apply(x *execution) error {
 	if len(covered) == 0 {
 		return nil
 	}
-	// After the barrier, every node knows that a use contradicts the sign-off, whatever its clock says.
+	// The barrier makes sure that every node learns of the sign-off. After that, a node knows that any use of these versions contradicts
+	// the sign-off, whatever its clock says.
 	if err := k.openBarrier(x); err != nil {
 		return err
 	}
@@ -108,7 +112,8 @@ func (c SignOff) check(k *Key) error {
 	return nil
 }
 
-// demandApprovals asks for those approvals to destroy the key that were not given for the caller's grant.
+// demandApprovals requires the same approvals for a sign-off as for destroying the key. If the caller signs off a range under a grant, the
+// approvals that were given when the grant was made are not required again.
 func (c SignOff) demandApprovals(x *execution, k *Key) error {
 	g := x.state.Access().Grant(c.Grant)
 	if c.Version != 0 || g == nil || !g.givesSignOff() || !g.Scope.containsKey(k) {
@@ -119,13 +124,17 @@ func (c SignOff) demandApprovals(x *execution, k *Key) error {
 		x.state.Approvals().NotGivenForGrant(g, k)...)
 }
 
-// WithdrawSignOff withdraws the sign-off of one version, or of every version if Version is 0. It also confirms that a version which is kept
-// because of a call must stay, and it keeps a named version that a lifetime would finish. It needs no approval, because it only keeps data.
+// WithdrawSignOff withdraws the sign-off of one version, or of every version if Version is 0. It needs no approval, because its only effect
+// is to keep data.
+//
+// The command has two further uses. If a version is kept because a call needed it, the command confirms that the version must stay. And if
+// a data lifetime would finish the version named in Version, the command keeps that version.
 type WithdrawSignOff struct {
 	Name    KeyName `cbor:"1,keyasint,omitempty"`
 	Version Version `cbor:"2,keyasint,omitempty"`
 	Reason  string  `cbor:"3,keyasint,omitempty"`
-	// Cancelled is set only in the event of a cancelled destruction, so that a restore spares the version too.
+	// Cancelled is set only when the command is carried by the event of a cancelled destruction. A restore that replays the event then
+	// keeps the version too.
 	Cancelled bool `cbor:"4,keyasint,omitempty"`
 }
 
@@ -158,8 +167,8 @@ func (c WithdrawSignOff) apply(x *execution) error {
 	return nil
 }
 
-// replay is used when the command's events are not available. Machine.Replay has the events, and takes each
-// version and its cause from them instead.
+// replay repeats the withdrawal in a restore that has only the command, and not its events. Machine.Replay does have the events, so it
+// reads each version, and the cause for keeping it, from them instead.
 func (c WithdrawSignOff) replay(r *restore) Taken {
 	lost := lostEvidence{action: ActionWithdrawSignOff, name: c.Name, cause: BecauseOrdered, reason: c.Reason}
 	if c.Cancelled {

@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// A grant of ActionSignOff lets a job sign off without asking anyone, so the approvals to destroy are given once, for the grant.
-// The grant records them, because a key with other approvers can come into its scope later.
+// A grant of ActionSignOff lets a job sign off key versions without further approval, and so decide which versions can be destroyed. The
+// approvals for destruction are therefore required once, when the grant is made. The grant records which approvals it got, because a key
+// that needs other approvers can come into its scope later.
 
 // These texts tell approvers why they are asked. Requests store them, so they never change.
 const (
@@ -22,7 +23,7 @@ func (s Scope) containsKey(k *Key) bool {
 	return s == ScopeOfClass(k.Class) || s.Contains(Scope(k.Name))
 }
 
-// classesIn returns the sorted names of the classes that a scope's keys have now.
+// classesIn returns the sorted names of the classes to which the keys in a scope currently belong.
 func (s *State) classesIn(scope Scope) []string {
 	if class, named := scope.Class(); named {
 		return []string{class}
@@ -37,8 +38,8 @@ func (s *State) classesIn(scope Scope) []string {
 	return slices.Sorted(maps.Keys(found))
 }
 
-// demandForSignOff asks for the second factor and the approvals that destroying the keys in the grant's scope
-// would need, and returns those approvals. A grant that does not give sign-off needs neither.
+// demandForSignOff protects a grant that gives the right to sign off. It requires the second factor and the approvals that are needed to
+// destroy the keys in the grant's scope, and returns those approval rules. For any other grant it requires nothing.
 func (g *Grant) demandForSignOff(x *execution, why string) ([]Approval, error) {
 	if !g.givesSignOff() {
 		return nil, nil
@@ -58,10 +59,11 @@ func (g *Grant) demandForSignOff(x *execution, why string) ([]Approval, error) {
 	return merged.Rules, x.need(why, merged.Rules...)
 }
 
-// demandForCredential asks for the approvals of a command that lets its caller, or a third party, act under a name. reaches
-// reports whether the command lets them act as a given identity, or as a group of an external authority. Acting as a holder of
-// sign-off gives the same power as getting their grant, so it needs the same approvals. Denies and conditions are ignored,
-// because they can stop applying without the consent of those approvers.
+// demandForCredential requires the approvals for a command that lets someone act under a name, such as issuing a certificate. The function
+// reaches reports whether the command lets them act as a given identity, or as a given group of an external CA or identity provider.
+//
+// Acting as someone who has a grant of sign-off gives the same power as getting that grant, so it needs the same approvals. Deny rules and
+// conditions that limit the grant are ignored, because they can stop applying without the consent of those approvers.
 func (x *execution) demandForCredential(isNew bool, reaches func(Who) bool) error {
 	if err := x.demandIf(isNew, approveGrant); err != nil || !isNew || x.state.FeatureLevel() < KeptLevel {
 		return err
@@ -75,7 +77,8 @@ func (x *execution) demandForCredential(isNew bool, reaches func(Who) bool) erro
 	return nil
 }
 
-// signOffGivenBy returns the grants of sign-off that a command adds. A group's grant is returned in the name of each new member.
+// signOffGivenBy returns the grants of sign-off that a command gives to someone. If the command adds members to a group that has such a
+// grant, the result has a copy of the grant for each new member, in that member's name.
 func (a Access) signOffGivenBy(command Command) (given []Grant) {
 	switch c := command.(type) {
 	case ChangeGrants:
@@ -92,12 +95,13 @@ func (a Access) signOffGivenBy(command Command) (given []Grant) {
 	return given
 }
 
-// NewSignOffHolders returns everyone to whom a command gives sign-off, in order. A group of the cluster stands for its members.
+// NewSignOffHolders returns, in sorted order, everyone who gets the right to sign off from a command. A group that is defined in the
+// cluster is replaced by its members.
 func (a Access) NewSignOffHolders(command Command) (holders []Who) {
 	for _, g := range a.signOffGivenBy(command) {
 		a.heldBy(&g, func(w Who) bool {
 			holders = append(holders, w)
-			return false // so that it visits every member
+			return false // report no match, so that heldBy visits every member
 		})
 	}
 	slices.Sort(holders)
@@ -116,8 +120,11 @@ func (s *State) ValidCredentials(of []Who, at Time) map[Who][]*Certificate {
 	return all
 }
 
-// givesSignOffToNewCredential reports whether the command gives sign-off to someone whose credential or authority is newer than the request
-// r. The approvers did not see that credential. They were not asked when it was issued either, because it could not yet sign off.
+// givesSignOffToNewCredential reports whether the command gives the right to sign off to someone whose credential is newer than request r.
+// An external CA or identity provider that is newer than r counts too.
+//
+// The approvers of r did not see that credential. They were not asked when it was issued either, because at that time it could not sign
+// off.
 func (x *execution) givesSignOffToNewCredential(r *ChangeRequest) bool {
 	access := x.state.Access()
 	given := access.signOffGivenBy(x.entry.Command)
@@ -126,7 +133,8 @@ func (x *execution) givesSignOffToNewCredential(r *ChangeRequest) bool {
 	}
 	issuedTo := map[Who]bool{}
 	for _, c := range x.state.certificates.Values() {
-		derived := c.Origin != "" || c.Role == RoleForeign || (c.Token != nil && c.Token.Parent != "") // a renewal, login or child token
+		// A renewal, a login and a child token derive from an existing credential, so they do not count as new.
+		derived := c.Origin != "" || c.Role == RoleForeign || (c.Token != nil && c.Token.Parent != "")
 		if c.IssuedAt > r.Index && !derived {
 			issuedTo[WhoOf(ActorOf(x.state.cluster.ID, c.Role, c.Name))] = true
 		}
@@ -138,7 +146,8 @@ func (x *execution) givesSignOffToNewCredential(r *ChangeRequest) bool {
 	return slices.ContainsFunc(given, func(g Grant) bool { return access.heldBy(&g, isNew) })
 }
 
-// heldBy reports whether a grant names someone who matches, directly or through a group of the cluster.
+// heldBy reports whether matches returns true for any holder of a grant. If the grant names a group that is defined in the cluster, the
+// holders are the group's members. Otherwise the holder is the name in the grant.
 func (a Access) heldBy(g *Grant, matches func(Who) bool) bool {
 	if !g.Who.IsGroup() || g.Who.Authority() != "" {
 		return matches(g.Who)
@@ -147,8 +156,9 @@ func (a Access) heldBy(g *Grant, matches func(Who) bool) bool {
 	return group != nil && slices.ContainsFunc(group.Members, func(m Member) bool { return matches(m.Who) })
 }
 
-// demandForMoveUnderSignOff asks for the approvals to destroy a key that moves into a class with a grant of
-// sign-off. The approvers of that grant saw other keys, and a sign-off would remain even if the key moved back.
+// demandForMoveUnderSignOff requires the approvals to destroy a key when the key moves into a class on which someone has a grant of
+// sign-off. The approvers of that grant did not agree to it for this key. Moving the key back would not undo a sign-off that was made in
+// the meantime.
 func (x *execution) demandForMoveUnderSignOff(was, is Class) error {
 	grants := x.state.Access().naming(func(g *Grant) bool { return g.givesSignOff() && g.Scope == ScopeOfClass(is.Name) })
 	if len(grants) == 0 || x.state.FeatureLevel() < KeptLevel {
@@ -156,14 +166,16 @@ func (x *execution) demandForMoveUnderSignOff(was, is Class) error {
 	}
 	approvals := x.state.Approvals()
 	rules := slices.Concat(approvals.For(ActionDestroy.Deed(), &was), approvals.For(ActionDestroy.Deed(), &is))
-	if x.probe != nil && len(rules) > 0 { // need keeps only the first reason, and the move may have another
+	// Add the reason for approval directly. x.need keeps only the first reason that it is given, and the move may have another reason too.
+	if x.probe != nil && len(rules) > 0 {
 		why := "a holder of sign-off on class " + is.Name + " could decide alone which of its versions can be destroyed; "
 		x.probe.Why = strings.TrimSuffix(why+x.probe.Why, "; ")
 	}
 	return x.need("", rules...)
 }
 
-// NotGivenForGrant returns the approvals to destroy a key that were not given for a grant of sign-off.
+// NotGivenForGrant returns the approval rules that a sign-off of key k must still meet under grant g. These are the rules for destroying k,
+// without those that were already met when the grant was made.
 func (as Approvals) NotGivenForGrant(g *Grant, k *Key) []Approval {
 	return slices.DeleteFunc(as.For(ActionDestroy.Deed(), as.state.Classes().Record(k.Class)), func(rule Approval) bool {
 		return slices.ContainsFunc(g.Approved, func(given Approval) bool { return !given.lower(rule) })

@@ -2,15 +2,15 @@ package fsm
 
 import "cmp"
 
-// Skipped is a version that a sign-off of a range leaves out.
+// Skipped describes a version that is left out when a range of versions is signed off, because the version may still be needed.
 type Skipped struct {
 	Version Version
 	Cause   FateCause
-	At      Time // the time of the evidence that the version is needed
+	At      Time // when the version was seen to be needed
 }
 
-// Covers divides the versions that a sign-off refers to into covered and skipped versions. The covered versions
-// include any that are signed off already.
+// Covers returns the versions that the command c would sign off, and the versions in its range that it would skip. The covered versions
+// include any that are already signed off.
 func (s Schedule) Covers(k *Key, c SignOff) (covered []Version, skipped []Skipped) {
 	for i := range k.Versions {
 		switch v := &k.Versions[i]; {
@@ -27,7 +27,7 @@ func (s Schedule) Covers(k *Key, c SignOff) (covered []Version, skipped []Skippe
 	return covered, skipped
 }
 
-// skipReason returns why a sign-off of a range leaves a version out, or the zero value if it does not.
+// skipReason returns why version v is skipped when a range of versions is signed off. It returns the zero value if v is not skipped.
 func (s Schedule) skipReason(k *Key, v *KeyVersion) Skipped {
 	if kept := s.Kept(k, v); kept != nil {
 		return Skipped{v.Version, kept.Cause, kept.At}
@@ -38,8 +38,10 @@ func (s Schedule) skipReason(k *Key, v *KeyVersion) Skipped {
 	return Skipped{}
 }
 
-// FirstHeld returns the first version of a range whose destruction is held although the version is not kept. Apply would not skip that
-// version, and the sign-off would end the hold, so the proposer must stop the range before it. Below KeptLevel no sign-off ends a hold.
+// FirstHeld tells the proposer of a sign-off where its range must stop. It returns the first version in the range whose destruction is on
+// hold, but which is not a kept version. Apply skips kept versions but would sign this version off, and that would end the hold.
+//
+// Below KeptLevel a sign-off never ends a hold, so FirstHeld finds nothing.
 func (s Schedule) FirstHeld(k *Key, below Version) (first Skipped, found bool) {
 	for i := range k.Versions {
 		v := &k.Versions[i]

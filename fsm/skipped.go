@@ -2,10 +2,10 @@ package fsm
 
 import "strings"
 
-// SkippedControl is a control of a class that has no effect on one of its keys.
+// SkippedControl names a setting of a class that has no effect on a particular key of that class, and says why.
 type SkippedControl struct{ Control, Why string }
 
-// SkippedControls lists the periods and rotations that a class sets and the schedule does not apply to the key. The class may be nil.
+// SkippedControls lists the settings of class c, such as periods and rotations, that the schedule does not apply to this key. c may be nil.
 func (k *Key) SkippedControls(c *Class) (all []SkippedControl) {
 	if c == nil || k.Name.Own() || k.Destroyed() {
 		return nil
@@ -49,5 +49,6 @@ func (k *Key) whyNotRotated() string {
 	return "others hold its public key; if they fetch each new one, use key update --rotate-every"
 }
 
-// HasAddress reports whether keys of an algorithm are mostly used as blockchain addresses. It affects only advice.
+// HasAddress reports whether keys of an algorithm are mostly used as blockchain addresses. The answer affects only the advice that users
+// are given.
 func HasAddress(algorithm string) bool { return strings.HasSuffix(algorithm, "-secp256k1") }

@@ -6,61 +6,74 @@ import (
 	"slices"
 )
 
-// Limits of the sliding windows. A transaction with one payment takes about 1 KB on each node until it leaves its window.
+// A wallet's spending limits apply to a sliding window of time. These constants bound the memory that the windows use. A transaction with
+// one payment takes about 1 KB on each node until it leaves its window.
 const (
-	// MaxSpends bounds the spends inside one wallet's window, and MaxAllSpends the spends of all wallets together.
+	// MaxSpends is the largest number of spends in one wallet's window. MaxAllSpends is the largest number for all wallets together.
 	MaxSpends    = 1_000_000
 	MaxAllSpends = 2_000_000
 
-	maxSignings = 32 // different transfers that replace each other. Fee bumps and a cancellation do not count
+	// maxSignings is the largest number of different transfers that may replace each other in one spend. Fee bumps and a cancellation do
+	// not count.
+	maxSignings = 32
 )
 
-// spend is a set of signed transactions of which a chain accepts at most one. It counts once against each limit, with the largest
-// amount that any of them has for it.
+// spend is a set of signed transactions that replace each other, so that the blockchain accepts at most one of them. The whole set
+// therefore counts only once against each limit. It is charged the largest amount that any of its transactions would add to that limit.
 type spend struct {
 	Wallet  KeyName `cbor:"1,keyasint,omitempty" level:"2"`
 	Index   uint64  `cbor:"2,keyasint,omitempty" level:"2"` // the log index of the first transaction
 	ChainID uint64  `cbor:"3,keyasint,omitempty" level:"2"`
-	// Consumes is what every transaction of the set uses up: see SignTransfer. Sharing an input with only some of the
-	// transactions is not enough, because then two of the set could both be mined.
+	// Consumes lists the nonce or inputs that every transaction of the set uses up: see SignTransfer. To join the set, a transaction must
+	// use one of them. Sharing an input with only some of the transactions is not enough, because then two transactions of the set could
+	// both be mined.
 	Consumes []string  `cbor:"4,keyasint,omitempty" level:"2"`
-	Signings []signing `cbor:"5,keyasint,omitempty" level:"2"` // the oldest first
+	Signings []signing `cbor:"5,keyasint,omitempty" level:"2"` // sorted from oldest to newest
 }
 
-// signing stands for the transactions of a spend that make the same transfer and differ in their fees.
+// signing records one transfer within a spend. It stands for all the signed transactions that make this transfer, which differ only in
+// their fees.
 type signing struct {
-	Transfer [32]byte  `cbor:"1,keyasint,omitzero"` // its hash
+	Transfer [32]byte  `cbor:"1,keyasint,omitzero"` // the result of Transfer.Hash
 	Payments []Payment `cbor:"2,keyasint,omitempty"`
-	Fee      Units     `cbor:"3,keyasint,omitempty"` // the highest
-	ID       string    `cbor:"4,keyasint,omitempty"` // of the latest transaction, like At and Rules
-	At       Time      `cbor:"5,keyasint,omitempty"`
-	Rules    uint64    `cbor:"6,keyasint,omitempty"` // the wallet's Revision
+	Fee      Units     `cbor:"3,keyasint,omitempty"` // the highest fee among the transactions
+	// ID identifies the latest of the transactions. At is the time at which that transaction was signed.
+	ID string `cbor:"4,keyasint,omitempty"`
+	At Time   `cbor:"5,keyasint,omitempty"`
+	// Rules is the value that Wallet.Revision had when the latest transaction was signed.
+	Rules uint64 `cbor:"6,keyasint,omitempty"`
 	// Approval holds the terms that the transfer's approvers have signed. It is nil if the transfer needed no approval.
 	Approval *approvedTerms `cbor:"7,keyasint,omitempty"`
 	Rescue   *rescueCharge  `cbor:"8,keyasint,omitempty" level:"3"`
-	By       Actor          `cbor:"9,keyasint,omitempty" level:"3"` // who asked for the first transaction
+	By       Actor          `cbor:"9,keyasint,omitempty" level:"3"` // the caller who asked for the first transaction
 }
 
 type approvedTerms struct {
 	FeeCeiling Units `cbor:"1,keyasint,omitempty"`
-	Wallet     bool  `cbor:"2,keyasint,omitempty"` // by the wallet's approvers, and not only by those of its class
+	// Wallet reports that the wallet's own approvers approved the transfer, and not only the approvers of the key's class.
+	Wallet bool `cbor:"2,keyasint,omitempty"`
 }
 
-// windowIndex is derived from spends, withdrawals and allowances, so that the cost of a decision does not depend on how many there are.
+// windowIndex holds running totals and lookup tables for the wallets' sliding windows. It is derived from the records of spends,
+// withdrawals and allowances. With it, the cost of checking a transaction does not depend on the number of those records.
 type windowIndex struct {
-	totals   sorted[string, *big.Int] // see Wallet.totalID and the counters below
-	consumed sorted[string, *spend]   // by wallet and what it consumes
-	ends     sorted[string, expiring] // by time
+	// totals holds the amount charged to each limit, under the id that Wallet.totalID returns. It also holds each wallet's counters, such
+	// as spendCount.
+	totals sorted[string, *big.Int]
+	// consumed finds a spend by its wallet and by a nonce or input that it consumes.
+	consumed sorted[string, *spend]
+	// ends holds the records that will expire, sorted by their expiry time.
+	ends sorted[string, expiring]
 }
 
-// What windows.totals counts for each wallet, beside amounts.
+// These are the names of the counters that windowIndex.totals keeps for each wallet, in addition to the amounts.
 const (
 	spendCount      = "spends"
 	allowanceCount  = "allowances"
 	withdrawalCount = "withdrawals"
 )
 
-// expiring is a record that changes at a time.
+// expiring pairs a record with the time at which its expire method must be called.
 type expiring struct {
 	at     Time
 	record interface{ expire(*State) }
@@ -95,8 +108,8 @@ func (w windowIndex) count(wallet KeyName, what string) int64 {
 
 func endID(at Time, id string) string { return fmt.Sprintf("%016x%s", int64(at), id) }
 
-// slideWindows removes the records that have left their windows. Like the expiry of request ids, it follows the log's
-// time on every entry, so an idle wallet takes no memory.
+// slideWindows removes the records that have become too old for their wallet's window. It runs for every log entry, using the log's time,
+// as the expiry of request ids does. The records of an idle wallet are thus removed too, and take no memory.
 func (s *State) slideWindows() { s.slideWindowsTo(s.now) }
 
 func (s *State) slideWindowsTo(t Time) {
@@ -109,7 +122,8 @@ func (s *State) slideWindowsTo(t Time) {
 	}
 }
 
-// At returns the state as it will be at t if no entry is applied before then. It serves queries about wallets, whose windows slide.
+// At returns the state as it will be at time t if no entry is applied before then. Queries about wallets need it, because old spends leave
+// a wallet's window as time passes.
 func (s *State) At(t Time) *State {
 	next := s.copyPublished()
 	next.advance(t)
@@ -117,10 +131,12 @@ func (s *State) At(t Time) *State {
 	return next
 }
 
-// rulesForChain returns the wallet's rules for a chain. The view's ChainRules is nil if the wallet has no rules for that chain.
+// rulesForChain returns the wallet's rules for the blockchain with the given id. If the wallet has no such rules, the field ChainRules of
+// the result is nil.
 func (w *Wallet) rulesForChain(id uint64) chainView { return w.Account.Chain.view(w.Rules.Chain(id)) }
 
-// totalID returns the id of a limit's running total. If l is nil, it returns the id of the total of the chain's fees.
+// totalID returns the id under which windowIndex.totals keeps the amount charged to limit l. If l is nil, it returns the id for the sum of
+// the fees on that chain.
 func (w *Wallet) totalID(chain uint64, l *Limit) string {
 	if l == nil {
 		return walletRecordID(w.Key, formatUint(chain))
@@ -128,7 +144,7 @@ func (w *Wallet) totalID(chain uint64, l *Limit) string {
 	return walletRecordID(w.Key, formatUint(chain)+" "+l.Asset+" "+l.To[0])
 }
 
-// charges is what one transaction adds to each total.
+// charges returns the amounts that one transaction adds to the wallet's running totals, keyed by the id of each total.
 func (g signing) charges(w *Wallet, chain chainView) map[string]*big.Int {
 	all := map[string]*big.Int{w.totalID(chain.ChainID, nil): g.Fee.Int()}
 	charge := func(id string, n *big.Int) {
@@ -151,7 +167,8 @@ func (g signing) charges(w *Wallet, chain chainView) map[string]*big.Int {
 	return all
 }
 
-// charges is what the spend adds to each total.
+// charges returns the amounts that the spend adds to the wallet's running totals, keyed by the id of each total. At most one of its
+// transactions can be mined, so each amount is the largest among the transactions.
 func (p *spend) charges(w *Wallet) map[string]*big.Int {
 	all, chain := map[string]*big.Int{}, w.rulesForChain(p.ChainID)
 	if chain.ChainRules == nil {
@@ -171,7 +188,8 @@ func (p *spend) id() string { return walletRecordID(p.Wallet, fmt.Sprintf("%016x
 
 func (p *spend) end(w *Wallet) Time { return p.Signings[0].At.Add(w.Rules.Period) }
 
-// link indexes the spend by what it consumes and by when it expires. unlink undoes that, and must be given the same wallet record.
+// link adds the spend to the indexes by consumed nonce or input, and by expiry time. unlink removes it from them. unlink must be given the
+// same wallet record as link, because the expiry time depends on the wallet's rules.
 func (p *spend) link(s *State, w *Wallet) {
 	for _, c := range p.Consumes {
 		s.windows.consumed.Set(walletRecordID(p.Wallet, c), p)
@@ -186,7 +204,7 @@ func (p *spend) unlink(s *State, w *Wallet) {
 	s.windows.ends.Delete(endID(p.end(w), p.id()))
 }
 
-// addToTotals adds the spend to the totals (1), or takes it off them (-1).
+// addToTotals adds the spend's amounts to the wallet's running totals if by is 1, and subtracts them if by is -1.
 func (p *spend) addToTotals(s *State, w *Wallet, by int64) {
 	sign := big.NewInt(by)
 	for id, n := range p.charges(w) {
@@ -207,7 +225,8 @@ func (p *spend) remove(s *State, w *Wallet) {
 	p.addToTotals(s, w, -1)
 }
 
-// expire drops the oldest signing. Later replacements count until they leave the window themselves.
+// expire drops the spend's oldest signing, which has left the window. The signings that replaced it still count against the limits until
+// they leave the window too.
 func (p *spend) expire(s *State) {
 	w, next := s.Wallets().Of(p.Wallet), *p
 	p.remove(s, w)
@@ -238,9 +257,9 @@ func (p *spend) withSigning(g signing, consumes []string) *spend {
 	return &next
 }
 
-// spendToJoin returns the spend that a new transaction joins: a spend whose transactions all consume something that
-// the new transaction consumes too. Among several it prefers a spend with the same transfer, which may have an
-// approval. If there is no such spend, it returns a new spend without signings.
+// spendToJoin returns the spend to which a new transaction belongs. The transaction joins an existing spend if it consumes a nonce or input
+// that all of that spend's transactions consume. If several spends qualify, a spend that already has the same transfer is preferred,
+// because that transfer may have been approved. If none qualifies, the result is a new spend without signings.
 func (ws Wallets) spendToJoin(c *SignTransfer, transfer [32]byte) *spend {
 	found := &spend{Wallet: c.Name, ChainID: c.Transfer.ChainID}
 	for _, consumed := range c.Consumes {
@@ -252,8 +271,9 @@ func (ws Wallets) spendToJoin(c *SignTransfer, transfer [32]byte) *spend {
 	return found
 }
 
-// replaceWalletRules stores a wallet's new rules, and counts the spends inside its window against them. Every later entry
-// waits for this work, so it is skipped for rules that only change amounts, as a tightening during an attack does.
+// replaceWalletRules stores a wallet's new rules, and recounts the spends in its window against the new limits. The recount delays every
+// later log entry, so it is skipped if the new rules change only amounts. That is the usual case when limits are tightened during an
+// attack.
 func (s *State) replaceWalletRules(was, next *Wallet) {
 	s.wallets.Set(next.Key, next)
 	samePeriod := next.Rules.Period == was.Rules.Period
@@ -282,7 +302,8 @@ func (s *State) replaceWalletRules(was, next *Wallet) {
 	s.slideWindows()
 }
 
-// forgetAmounts removes a wallet's running totals and keeps its counters. Only the ids of running totals begin with a digit.
+// forgetAmounts removes a wallet's running totals of amounts, and keeps its counters, such as spendCount. After the wallet's name, the id
+// of a total begins with a digit, and the id of a counter does not.
 func (w windowIndex) forgetAmounts(wallet KeyName) {
 	var ids []string
 	w.totals.Ascend(walletRecordID(wallet, "0"), func(id string, _ *big.Int) bool {
@@ -297,15 +318,18 @@ func (w windowIndex) forgetAmounts(wallet KeyName) {
 	}
 }
 
-// sameGroups reports whether every payment counts against the same total under both rules.
+// sameGroups reports whether rules a and b group payments in the same way, so that every payment is charged to the same running total under
+// both.
 func (f Family) sameGroups(a, b ChainRules) bool {
 	return a.ChainID == b.ChainID && slices.Equal(f.view(&a).assets(), f.view(&b).assets()) &&
 		slices.EqualFunc(a.Limits, b.Limits, func(a, b Limit) bool { return a.Asset == b.Asset && slices.Equal(a.To, b.To) && a.sameParts(&b) })
 }
 
-// underRules returns the spend as it counts under a chain's new rules. If the new rules drop a payment's destination,
-// the payment still counts against the limit that has the rest of its group. Otherwise removing an address from a
-// list would free the amount that was paid to it. heirs caches ChainRules.remainingDestination.
+// underRules returns the spend as it must be counted after a chain's rules have changed from was to chain.
+//
+// A limit can cover several destinations. If the new rules drop the destination of a past payment, the payment is charged to a remaining
+// destination of its old limit. Otherwise, removing an address from a list would free the amount that was paid to it. heirs caches the
+// results of ChainRules.remainingDestination.
 func (p *spend) underRules(chain, was chainView, heirs map[*Limit]string) *spend {
 	if chain.ChainRules == nil || was.ChainRules == nil {
 		return p

@@ -6,27 +6,28 @@ import (
 	"time"
 )
 
-// The index of dates knows only a key and its class, so it holds the earliest possible time of a step. This file
-// adds the waits that depend on the rest of the state. The scheduler, Apply, previews and key show all use it.
+// A step is a scheduled change to a key version, such as its activation. The schedule's index of dates is computed from a key and its class
+// alone, so it holds only the earliest possible time of each step. This file adds the delays that depend on the rest of the state. The
+// scheduler, Apply, previews and the command "key show" all use it.
 
 // StuckAfter is how long a step may be overdue before it counts as stuck.
 const StuckAfter = time.Hour
 
-// Wait is what a step waits for. The API shows the values.
+// Wait says what a scheduled step of a key version is waiting for. Its values appear in the API.
 type Wait string
 
-// The waits.
+// These are the things that a step can wait for.
 const (
 	WaitDate        Wait = "date"
-	WaitPublication Wait = "publication" // relying parties are fetching the next public key
-	WaitExpiry      Wait = "expiry"      // of the version's last token or certificate
+	WaitPublication Wait = "publication" // relying parties need time to fetch the next public key
+	WaitExpiry      Wait = "expiry"      // the version's last token or certificate must expire first
 	WaitCertificate Wait = "certificate" // the CA's next version has no certificate
-	WaitIdle        Wait = "idle"        // the class protects the version as in use
+	WaitIdle        Wait = "idle"        // the class protects the version until it has been unused for long enough
 	WaitRotation    Wait = "rotation"    // the next version must take over first
 	WaitRelease     Wait = "release"     // the key is suspended, locked down or held
-	WaitSignOff     Wait = "sign-off"    // the version is kept for its data
-	WaitOfficer     Wait = "officer"     // its destruction has lost its date
-	WaitOrder       Wait = "order"       // no schedule destroys the version; only a Fate has this wait
+	WaitSignOff     Wait = "sign-off"    // data may still need the version, so it must be signed off first
+	WaitOfficer     Wait = "officer"     // the version's destruction has no date until a person sets one
+	WaitOrder       Wait = "order"       // a person must order the destruction; used only in a Fate
 )
 
 // KeyStep is something that will happen to a version if nobody intervenes.
@@ -34,11 +35,12 @@ type KeyStep struct {
 	Kind     DueKind
 	Version  Version
 	WaitsFor Wait
-	Until    Time // zero: the wait has no date
+	Until    Time // when the wait ends; zero if that is not known
 	Stuck    bool
 }
 
-// step returns what a date of the index waits for, and until when.
+// step describes one scheduled step of version n: what it waits for, and until when. at is the step's earliest possible time, from the
+// schedule's index.
 func (s Schedule) step(k *Key, class *Class, kind DueKind, n Version, at Time) KeyStep {
 	v := k.VersionRecord(n)
 	step := KeyStep{Kind: kind, Version: n, WaitsFor: WaitDate, Until: at}
@@ -55,7 +57,8 @@ func (s Schedule) step(k *Key, class *Class, kind DueKind, n Version, at Time) K
 		if signing, _ := s.state.Issuers().Signing(k.Name); signing.Version == n {
 			return KeyStep{Kind: kind, Version: n, WaitsFor: WaitCertificate}
 		}
-		if k.Issues != IssuesJWT { // a deactivated version stays in the JWKS for MaxTokenLife
+		// A JWT issuer need not wait for its tokens to expire, because a deactivated version stays in the JWKS for MaxTokenLife.
+		if k.Issues != IssuesJWT {
 			notBefore(WaitExpiry, s.issuedUntil(k, v))
 		}
 	case kind == DueRetire:
@@ -71,7 +74,8 @@ func (s Schedule) step(k *Key, class *Class, kind DueKind, n Version, at Time) K
 	return step
 }
 
-// postpone moves a date of the index to a later time if its step must still wait, and reports whether it did.
+// postpone checks whether a step that has come due must still wait. If so, it moves the step to a later time in the schedule, and returns
+// true.
 func (d Due) postpone(x *execution, k Key) bool {
 	if d.Kind != DueActivate && d.Kind != DueWithdraw && d.Kind != DueRetire {
 		return false
@@ -86,14 +90,17 @@ func (d Due) postpone(x *execution, k Key) bool {
 	return true
 }
 
-// AwaitsRotation reports whether d is the end of the primary version's originator period, and a rotation that should have come
-// first is still to be done. Ending the version now would stop the key permanently, so the scheduler waits.
+// AwaitsRotation reports whether the scheduler must delay the step d until the key has been rotated. That is so if d ends the primary
+// version's originator period, and a rotation that should have come first is still pending. Deactivating the version now would stop the key
+// permanently.
 func (s Schedule) AwaitsRotation(d Due) bool {
 	if d.Kind != DueDeactivate {
 		return false
 	}
 	k := s.state.KeyRecord(KeyName(d.Subject))
-	if k != nil && k.Renewal != nil && d.Version == k.Renewal.Version { // it issues nothing in the meantime: see Issuers.End
+	// This is the issuing version of a CA with automatic renewal. Delaying its deactivation is safe, because it issues nothing after the
+	// date anyway: see Issuers.End.
+	if k != nil && k.Renewal != nil && d.Version == k.Renewal.Version {
 		dates := k.VersionRecord(d.Version).Dates
 		return dates == nil || dates.DeactivateAt != d.At
 	}
@@ -109,8 +116,8 @@ func (s Schedule) AwaitsRotation(d Due) bool {
 	})
 }
 
-// Steps lists what happens to a key next. Steps that are stuck or need a person come first, then steps with a date
-// in order of time, and then steps without a date.
+// Steps lists the next scheduled steps of a key's versions. Steps that are stuck or need a person come first. Steps with a date follow in
+// order of time, and steps without a date come last.
 func (s Schedule) Steps(k *Key, now Time) []KeyStep {
 	class := s.state.Classes().Record(k.Class)
 	if class == nil || k.Destroyed() {

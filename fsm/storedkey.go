@@ -8,9 +8,11 @@ import (
 	"weak"
 )
 
-// storedKey is a key as the catalog holds it. Most fields of most keys are zero or equal to the fields of other
-// keys, so a key is packed into less than half of its usual memory. A key that sets a field which storedKey lacks
-// is kept in full. A new field of Key therefore needs no change in this file, unless most keys will set it.
+// storedKey is the compact form in which the state holds a key in memory. In most keys, most fields are zero or have the same values as in
+// other keys, so a packed key takes less than half the memory of a Key.
+//
+// If a key sets a field for which storedKey has no room, the whole Key is kept unpacked. A new field of Key therefore needs no change in
+// this file, unless most keys will set it.
 type storedKey struct {
 	name      KeyName
 	id        KeyID
@@ -18,15 +20,15 @@ type storedKey struct {
 	createdAt Time
 	revision  uint64
 	first     packedVersion
-	extras    *keyExtras // nil if all are zero
+	extras    *keyExtras // nil if all fields of keyExtras would be zero
 
-	// These fields find damage in memory: see damage.go.
-	sum         uint32 // the checksum of the record, once summed is set
+	// These fields detect corruption of the record in memory: see damage.go.
+	sum         uint32 // the record's checksum; valid only if summed is set
 	summed      bool
-	fromDamaged bool // a command has made this record from a damaged one
+	fromDamaged bool // set if a command derived this record from a damaged record
 
 	mu           sync.Mutex
-	lastReturned weak.Pointer[Key] // the key that storedKey.record returned last
+	lastReturned weak.Pointer[Key] // the result of the last call of storedKey.record
 }
 
 // keyTraits are the fields that many keys have in common.
@@ -36,21 +38,24 @@ type keyTraits struct {
 	primary          Version
 }
 
-// keyExtras are the fields that a new secret key lacks.
+// keyExtras holds the fields that a newly created secret key does not set. They are kept apart, so that such a key needs no memory for
+// them.
 type keyExtras struct {
-	full     *Key // if set, the key is not packed, and only storedKey.name is used beside it
+	// full is the whole key, if it could not be packed. The only other field that then describes the key is storedKey.name.
+	full     *Key
 	labels   []Label
 	metadata *Metadata
 	barrier  Barrier
 	later    []packedVersion
-	public   [][]byte // of each version; nil if none has a public key
+	public   [][]byte // the public key of each version; nil if no version has one
 }
 
 type packedVersion struct {
 	traits                            unique.Handle[versionTraits]
 	createdAt, activatedAt, changedAt Time
 	changedIndex                      uint64
-	// wrapped is the blob and then its MAC. Nothing that outlives a destruction may share this array, or the array would stay in memory.
+	// wrapped holds the version's Blob, followed by its MAC. No value that outlives the version's destruction may share this array, because
+	// the wrapped key would then stay in memory.
 	wrapped []byte
 }
 
@@ -63,10 +68,11 @@ type versionTraits struct {
 	exportable, madeInSoftware, imported bool
 }
 
-// maxPackedVersions bounds the work of unpacking, which a use of any version may need.
+// maxPackedVersions is the largest number of versions in a packed key. The limit keeps unpacking fast, because a use of any one version may
+// have to unpack them all.
 const maxPackedVersions = 16
 
-// storeKey takes ownership of a record, which must not be modified afterwards.
+// storeKey converts a key to its stored form, packed if possible. It takes ownership of k, which the caller must not modify afterwards.
 func storeKey(k *Key) *storedKey {
 	if p := packKey(*k); p != nil {
 		return p
@@ -74,8 +80,8 @@ func storeKey(k *Key) *storedKey {
 	return &storedKey{name: k.Name, extras: &keyExtras{full: k}}
 }
 
-// packKey moves the fields that it can pack out of k. It returns nil if any field is still set afterwards, because
-// that field would be lost.
+// packKey returns the packed form of a key, or nil if the key cannot be packed. It clears each field of k as it packs it. Any field that is
+// still set at the end would be lost, so packKey then returns nil.
 func packKey(k Key) *storedKey {
 	p := &storedKey{name: move(&k.Name), id: move(&k.ID), createdAt: move(&k.CreatedAt), revision: move(&k.Revision)}
 	traits := keyTraits{move(&k.Algorithm), move(&k.Class), move(&k.Owner), move(&k.Primary)}
@@ -117,16 +123,16 @@ func packVersion(v *KeyVersion) packedVersion {
 	return p
 }
 
-// move returns a field of any type, and leaves zero in its place.
+// move returns the value of a field, and sets the field to zero.
 func move[T any](field *T) (value T) {
 	value, *field = *field, value
 	return value
 }
 
-// isZero also works for structs that cannot be compared.
+// isZero reports whether all fields of a struct are zero. It uses reflection, because these structs cannot be compared with ==.
 func isZero[T Key | KeyVersion | keyExtras](v *T) bool { return reflect.ValueOf(v).Elem().IsZero() }
 
-// unpack returns the key. If the key is packed, unpack writes it into room, and reuses the array of room.Versions.
+// unpack returns the full Key. For a packed key, it fills in and returns the caller's buffer room, and reuses the array of room.Versions.
 func (p *storedKey) unpack(room *Key) *Key {
 	x := p.extras
 	if x == nil {
@@ -164,7 +170,8 @@ func (p *storedKey) algorithm() string {
 
 func (p *packedVersion) unpack(v *KeyVersion) {
 	t := p.traits.Value()
-	blobEnd := min(max(t.blobBytes, 0), len(p.wrapped)) // a damaged length must reach the checksum, and not panic
+	// Clamp the length, which may be corrupt. The checksum must get the chance to report the damage, so slicing must not panic.
+	blobEnd := min(max(t.blobBytes, 0), len(p.wrapped))
 	*v = KeyVersion{
 		Version: t.version, State: t.state, Reason: t.reason, Generation: t.generation, MadeBy: t.madeBy,
 		Exportable: t.exportable, MadeInSoftware: t.madeInSoftware, Imported: t.imported,
@@ -173,8 +180,8 @@ func (p *packedVersion) unpack(v *KeyVersion) {
 	}
 }
 
-// record returns the unpacked key, or nil if p is nil. It returns the same pointer for as long as any caller holds
-// that pointer, so callers cannot tell that the key is freed in between.
+// record returns the unpacked key, or nil if p is nil. It keeps only a weak pointer to the result, so the unpacked key is freed when no
+// caller uses it. Callers cannot notice that, because record returns the same pointer for as long as any caller holds it.
 func (p *storedKey) record() *Key {
 	switch {
 	case p == nil:

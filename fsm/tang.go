@@ -2,14 +2,17 @@ package fsm
 
 import "strings"
 
-// Tang marks one of the two keys with which a machine unlocks its disks. Only its networks can change. The protocol has no
-// login, and anyone in the networks can have the key multiply any point, so such a key is used for nothing else.
+// Tang marks a key as one of the two keys with which a machine unlocks its disks over the Tang protocol. Only the list of networks can be
+// changed later. The protocol has no login, and any client in those networks can have the key multiply any curve point. A Tang key is
+// therefore used for nothing else.
 type Tang struct {
-	// Networks lists the networks whose requests are answered, in CIDR notation. Replicas do not parse them: see CreateToken.check.
+	// Networks lists, in CIDR notation, the networks from which requests are answered. Replicas do not parse these strings, because the
+	// result could depend on their Go version: see CreateToken.check.
 	Networks []string `cbor:"1,keyasint,omitempty"`
 }
 
-// The exchange key of a machine is named TangKeys + MACHINE. The key that signs its advertisement has the same name followed by TangSigner.
+// These constants form the names of a machine's two Tang keys. The exchange key is named TangKeys + MACHINE. The key that signs the Tang
+// advertisement is named TangKeys + MACHINE + TangSigner.
 const (
 	TangKeys   = "tang/"
 	TangSigner = "/advertisement"
@@ -17,13 +20,15 @@ const (
 
 const (
 	tangExchangeAlgorithm, tangSignerAlgorithm = "ecdh-p256", "ecdsa-p256"
-	maxTangNetworks                            = 16 // every request looks through them
+	// maxTangNetworks limits the networks of one key, because every Tang request searches the list.
+	maxTangNetworks = 16
 )
 
-// ServesTang reports whether a node performs the action for a client of Tang.
+// ServesTang reports whether the action is one of the two operations that Tang clients call.
 func (a Action) ServesTang() bool { return a == OpTangRecover || a == OpTangAdvertise }
 
-// checkTang refuses a Tang key that no client could reach, or of which somebody could have a copy.
+// checkTang validates a new Tang key. The key must have the name, algorithm and networks that let a client reach it. It must be neither
+// imported nor exportable, so that no copy of it can exist.
 func (c CreateKey) checkTang(from origin) error {
 	if c.Tang == nil {
 		return nil

@@ -6,12 +6,13 @@ import (
 	"strings"
 )
 
-// ActionSetNetworks changes the networks that a machine's Tang keys answer.
+// ActionSetNetworks changes the networks from which clients may use a machine's Tang keys.
 const ActionSetNetworks Action = "key.set-networks"
 
-// SetTangNetworks replaces the networks of both keys of a machine. Their material stays, and so do the bindings of its disks.
+// SetTangNetworks replaces the list of allowed networks in both of a machine's Tang keys. The key material does not change, so the
+// machine's disks stay bound to the keys.
 type SetTangNetworks struct {
-	Name     KeyName  `cbor:"1,keyasint,omitempty"` // of the exchange key
+	Name     KeyName  `cbor:"1,keyasint,omitempty"` // the name of the machine's exchange key
 	Networks []string `cbor:"2,keyasint,omitempty"`
 }
 
@@ -39,7 +40,8 @@ func (c SetTangNetworks) apply(x *execution) error {
 		}
 		keys = append(keys, signer)
 	}
-	if err := x.restrictAll(); err != nil { // it changes two keys
+	// The command changes two keys, so it opens a barrier that is not tied to one key.
+	if err := x.restrictAll(); err != nil {
 		return err
 	}
 	for _, k := range keys {
@@ -52,8 +54,9 @@ func (c SetTangNetworks) apply(x *execution) error {
 	return nil
 }
 
-// replay only removes networks. Replicas compare networks as text, so if the change both added and removed
-// networks, the restore puts the key on hold instead.
+// replay repeats the change in a restore, but only if the change does nothing but remove networks. Replicas compare networks as text, and
+// cannot tell whether one contains another. If the change both added and removed networks, the restore therefore puts the key on hold
+// instead.
 func (c SetTangNetworks) replay(r *restore) Taken {
 	within := func(some, all []string) bool {
 		return !slices.ContainsFunc(some, func(network string) bool { return !slices.Contains(all, network) })

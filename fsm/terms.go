@@ -18,11 +18,11 @@ type Term struct {
 	Value Value
 }
 
-// Value is a field of a command, or one of the types below. Its type alone decides how it is shown: an Address, a Decimal or a duration
-// may be formatted for people, and a string stays as it is.
+// Value is the value of a Term. It is either a field of a command, or has one of the types below. Its type alone decides how it is shown:
+// an Address, a Decimal or a duration may be formatted for people, and a string is shown unchanged.
 type Value = any
 
-// These types are the values that are not plain fields of a command.
+// A Value that is not simply a field of a command has one of these types.
 type (
 	// Phrase is a sequence of values that are written without separators.
 	Phrase []Value
@@ -34,10 +34,12 @@ type (
 	Lifetime time.Duration
 )
 
-// TermsOf returns a term for each field of a command that is set. It uses reflection, so no field can be left out,
-// unless the command has a terms method.
+// TermsOf describes a command for its approvers, with one term for each field that is set. It finds the fields by reflection, so that none
+// can be left out. A command can replace this default by having a terms method.
 func TermsOf(c Command) []Term {
-	if r, is := c.(RecordCertificate); is && r.Certificate.NotBefore == 0 { // see requested; backdating is no part of its life
+	// In a request for approval, NotBefore is zero and NotAfter holds the certificate's lifetime: see RecordCertificate.requested. That
+	// value includes the time by which certificates are backdated, which must not be shown as part of the lifetime.
+	if r, is := c.(RecordCertificate); is && r.Certificate.NotBefore == 0 {
 		r.Certificate.NotAfter = r.Certificate.NotAfter.Add(-warrant.Backdate)
 		c = r
 	}
@@ -81,11 +83,13 @@ func appendTerms(all []Term, name string, v reflect.Value) []Term {
 	return all
 }
 
-// singleTermValue returns the value of a field, and reports whether the field is shown as a single term rather than split into its parts.
+// singleTermValue returns the value to show for a field, and reports whether that value is one term. If it is not, the caller splits the
+// field into its parts.
 func singleTermValue(v reflect.Value) (Value, bool) {
 	switch value := v.Interface().(type) {
 	case Time:
-		if life := value.Sub(0); life <= 2*MaxCertificateLife { // see RecordCertificate.requested
+		// A time this close to zero is really a certificate's lifetime: see RecordCertificate.requested.
+		if life := value.Sub(0); life <= 2*MaxCertificateLife {
 			return Lifetime(life), true
 		}
 	case interface{ phrase() Phrase }:
@@ -110,7 +114,7 @@ func Words(c Command) (all []string) {
 	return all
 }
 
-// Word prints a value as Words does.
+// Word formats one value as text, in the form that it has in the lines of Words.
 func Word(value Value) string {
 	switch v := value.(type) {
 	case Phrase:

@@ -8,18 +8,20 @@ import (
 	"unicode/utf8"
 )
 
-// TransferKind says which rule decides about a transfer, beside the limits on its payments.
+// TransferKind classifies what a wallet is asked to sign. The kind selects which of the wallet's rules applies, in addition to the limits
+// on payments.
 type TransferKind string
 
 // These are the kinds of transactions and messages that wallets sign.
 const (
-	KindTransfer     TransferKind = "transfer"     // payments and allowances, and nothing else
-	KindCancellation TransferKind = "cancellation" // it pays only a fee
+	KindTransfer     TransferKind = "transfer"     // makes payments or changes allowances, and does nothing else
+	KindCancellation TransferKind = "cancellation" // pays only a fee
 	KindCall         TransferKind = "call"
-	KindSafe         TransferKind = "safe" // a Safe transaction, as an EIP-712 message or in execTransaction
-	KindTypedData    TransferKind = "typed-data"
-	KindMessage      TransferKind = "message"
-	KindBatch        TransferKind = "batch" // a contract in ChainRules.Batches makes the payments
+	// KindSafe is a transaction of a Safe (a multisig contract), either as an EIP-712 message or as a call of execTransaction.
+	KindSafe      TransferKind = "safe"
+	KindTypedData TransferKind = "typed-data"
+	KindMessage   TransferKind = "message"
+	KindBatch     TransferKind = "batch" // calls a contract listed in ChainRules.Batches, which makes the payments
 
 	KindDelegation   TransferKind = "delegation" // see Delegation
 	KindUndelegation TransferKind = "undelegation"
@@ -31,41 +33,54 @@ var transferKinds = []TransferKind{KindTransfer, KindCancellation, KindCall, Kin
 
 // Limits of one transfer.
 const (
-	// MaxPayments is how many payments fit into one event. Approvers can sign about half as many.
+	// MaxPayments is the largest number of payments in one transfer, which is as many as fit into one event of the lifecycle log. A
+	// transfer that approvers must sign can have only about half as many.
 	MaxPayments = 500
-	// MaxMemo is in bytes.
+	// MaxMemo is the largest size of a transfer's memo, in bytes.
 	MaxMemo = 512
 
-	maxDetails = 24 << 10 // bytes of Transfer.Details together
+	maxDetails = 24 << 10 // the largest total size of Transfer.Details, in bytes
 	maxInputs  = 500
 )
 
-// Transfer is what a transaction or a message does, as the node decoded it. It has no nonce, no inputs, no recent block and no
-// fee: approvers and a second service sign this, so their signatures survive a fee bump, and outlast a transaction that expires.
+// Transfer describes what a transaction or a message does, as the node decoded it. This description is what approvers sign, and what a
+// second service signs to confirm a withdrawal. It deliberately omits the nonce, the inputs, the recent block and the fee. Those signatures
+// therefore stay valid when the fee is raised, or when an expired transaction is built again.
 type Transfer struct {
-	Kind     TransferKind `cbor:"1,keyasint,omitempty"`
-	ChainID  uint64       `cbor:"2,keyasint,omitempty"` // 0 in a family without chain ids, and for a plain message
-	From     string       `cbor:"3,keyasint,omitempty"` // empty where a fee bump may add an input
-	Payments []Payment    `cbor:"4,keyasint,omitempty"` // without change
-	Contract string       `cbor:"5,keyasint,omitempty"` // the contract that is called or verifies the message, or the Safe
-	Method   string       `cbor:"6,keyasint,omitempty"` // as in CallRule
-	Data     []byte       `cbor:"7,keyasint,omitempty"` // the calldata of a call, a plain message, or the digest of a typed one
-	Details  []string     `cbor:"8,keyasint,omitempty"` // the fields of a typed message, and the inner call of a Safe
+	Kind TransferKind `cbor:"1,keyasint,omitempty"`
+	// ChainID identifies the blockchain. It is 0 for a plain message, and in a family of blockchains that has no chain ids.
+	ChainID uint64 `cbor:"2,keyasint,omitempty"`
+	// From is the sending address. It is empty on blockchains where a fee bump may add an input.
+	From string `cbor:"3,keyasint,omitempty"`
+	// Payments lists what the transaction pays. Change that returns to the wallet is not listed.
+	Payments []Payment `cbor:"4,keyasint,omitempty"`
+	// Contract is the address of the contract that is called, of the contract that verifies a typed message, or of the Safe.
+	Contract string `cbor:"5,keyasint,omitempty"`
+	// Method is 0x followed by the selector of a call, or the primary type of a typed message. CallRule.Method has the same form.
+	Method string `cbor:"6,keyasint,omitempty"`
+	// Data is the calldata of a call, the content of a plain message, or the digest of a typed message.
+	Data []byte `cbor:"7,keyasint,omitempty"`
+	// Details has further facts as text, such as the fields of a typed message or the call that a Safe will make.
+	Details []string `cbor:"8,keyasint,omitempty"`
 	// Inner lists the payments that a Safe makes. They do not spend the wallet's funds, so they are shown but not counted.
-	Inner      []Payment `cbor:"9,keyasint,omitempty"`
-	Withdrawal string    `cbor:"10,keyasint,omitempty"` // the id that a second service gave it
+	Inner []Payment `cbor:"9,keyasint,omitempty"`
+	// Withdrawal is the withdrawal id that a second service assigned to the transfer.
+	Withdrawal string `cbor:"10,keyasint,omitempty"`
 
-	// BySafe says that From is a Safe in ChainRules.CountedSafes, for which the wallet signs as one owner. The nonce is then the Safe's.
+	// BySafe reports that the sender is a Safe, and that the wallet signs as one of the Safe's owners. From is then the Safe's address,
+	// which ChainRules.CountedSafes must list, and the transaction uses the Safe's nonce.
 	BySafe bool `cbor:"100,keyasint,omitempty" level:"3"`
 
-	Memo       string     `cbor:"110,keyasint,omitempty" level:"3"` // a recipient may credit the payment by it
+	// Memo is text that is sent with the payment. The recipient may use it to decide which account to credit.
+	Memo       string     `cbor:"110,keyasint,omitempty" level:"3"`
 	Delegation Delegation `cbor:"111,keyasint,omitzero" level:"3"`
 }
 
-// Delegation lends the energy that staked coins yield to another address of the wallet, or takes it back. The coins stay with the
-// sender, so only the fee counts against a limit.
+// Delegation describes a transaction that lends energy to another address of the same wallet, or takes it back. Energy is a resource that
+// staked coins yield. The coins themselves stay with the sender, so only the fee counts against a limit.
 type Delegation struct {
-	To     string `cbor:"1,keyasint,omitempty"` // the node has derived it from the wallet's key
+	// To is the address that borrows the energy. The node has derived it from the wallet's key, so it belongs to the wallet.
+	To     string `cbor:"1,keyasint,omitempty"`
 	Staked Units  `cbor:"2,keyasint,omitempty"`
 }
 
@@ -78,21 +93,27 @@ func (t *Transfer) hasValidKind() bool {
 	return slices.Contains(transferKinds, t.Kind) && t.Delegation == Delegation{}
 }
 
-// Payment is an amount that leaves the wallet, or that somebody may take from it.
+// Payment is an amount that leaves the wallet. It can also be an allowance, which is an amount that another address may take from the
+// wallet.
 type Payment struct {
-	Token     string          `cbor:"1,keyasint,omitempty"` // its contract; empty: the chain's own coin
-	To        string          `cbor:"2,keyasint,omitempty"`
-	Amount    Units           `cbor:"3,keyasint,omitempty"`
-	Own       bool            `cbor:"4,keyasint,omitempty"` // the node has derived To from the wallet's key
+	// Token is the address of the token's contract. It is empty for a payment in the blockchain's own coin.
+	Token  string `cbor:"1,keyasint,omitempty"`
+	To     string `cbor:"2,keyasint,omitempty"`
+	Amount Units  `cbor:"3,keyasint,omitempty"`
+	// Own reports that To is one of the wallet's own addresses. The node has checked that by deriving To from the wallet's key.
+	Own       bool            `cbor:"4,keyasint,omitempty"`
 	Allowance AllowanceChange `cbor:"5,keyasint,omitempty"`
 
-	Withdrawal string `cbor:"6,keyasint,omitempty" level:"3"` // its own id, in place of the transfer's
+	// Withdrawal is the withdrawal id of this payment alone. It is used instead of Transfer.Withdrawal.
+	Withdrawal string `cbor:"6,keyasint,omitempty" level:"3"`
 }
 
-// TakenFrom is the prefix of the only detail of a transfer that pays from another address's tokens. That address follows the prefix.
+// TakenFrom marks a transfer that pays with the tokens of another address. Such a transfer has exactly one entry in Details, which is this
+// prefix followed by that address.
 const TakenFrom = "the tokens are taken from "
 
-// Owner is the address whose allowance the transfer draws on; empty if the sender pays.
+// Owner returns the address whose tokens the transfer spends, using an allowance from that address. It returns "" if the sender pays with
+// its own funds.
 func (t *Transfer) Owner() string {
 	if t.Kind != KindTransfer || len(t.Details) != 1 {
 		return ""
@@ -106,7 +127,8 @@ func (t *Transfer) Owner() string {
 // ReferenceDetail begins each detail of a Solana transfer that names a reference account. The account's address follows.
 const ReferenceDetail = "reference "
 
-// References returns the reference accounts of a Solana transfer. A recipient may credit the payment by them, as by a memo.
+// References returns the reference accounts of a Solana transfer. The recipient may use them, like a memo, to decide which account to
+// credit.
 func (t *Transfer) References() (all []string) {
 	if t.Kind != KindTransfer {
 		return nil
@@ -158,13 +180,17 @@ func (t *Transfer) check(payable func(string) bool) error {
 // Hash returns a digest that is the same for transactions that differ only in their nonces, inputs and fees.
 func (t *Transfer) Hash() [32]byte { return sha256.Sum256(must(encoding.Marshal(t))) }
 
-// Terms are what the cluster adds to a transfer for its approvers.
+// Terms holds the facts that the cluster adds to a transfer when it asks for approval.
 type Terms struct {
-	Network    string  `cbor:"1,keyasint,omitempty"` // as in Account
-	FeeCeiling Units   `cbor:"2,keyasint,omitempty"` // no transaction for the transfer pays more; zero for a message
-	Assets     []Asset `cbor:"3,keyasint,omitempty"` // the chain's own coin first, and then the listed tokens that it moves
+	// Network is a copy of the wallet's Account.Network.
+	Network string `cbor:"1,keyasint,omitempty"`
+	// FeeCeiling is the highest fee that any transaction for this transfer may pay. It is zero for a message.
+	FeeCeiling Units `cbor:"2,keyasint,omitempty"`
+	// Assets starts with the blockchain's own coin. The tokens that the transfer moves follow, if the wallet's rules list them.
+	Assets []Asset `cbor:"3,keyasint,omitempty"`
 
-	Family Family `cbor:"4,keyasint,omitempty" level:"3"` // empty for the families of feature level 2
+	// Family is the wallet's family of blockchains. It is empty for the families that already existed at feature level 2.
+	Family Family `cbor:"4,keyasint,omitempty" level:"3"`
 }
 
 func (t Terms) chain(id uint64) chainView {
@@ -173,7 +199,8 @@ func (t Terms) chain(id uint64) chainView {
 		return c
 	}
 	c.Native, c.Tokens = t.Assets[0].Symbol, t.Assets[1:]
-	if t.Family != "" { // an approver's program may be older than the family, and must still show the right amounts
+	// Take the coin from the terms. An approver's program may be too old to know this family, and must still show the right amounts.
+	if t.Family != "" {
 		c.family = &family{name: t.Family, coin: t.Assets[0]}
 	}
 	return c

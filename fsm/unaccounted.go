@@ -5,10 +5,12 @@ import (
 	"iter"
 )
 
-// A cluster that has lost its latest entries does not know how much of a usage limit they spent. It presumes that
-// they spent the whole limit, until the limit's period ends or an administrator releases the limit.
+// After a restore or recovery, the cluster has lost its latest log entries, and does not know how much of a key's usage limit they spent.
+// It presumes that they spent the whole limit. The presumption lasts until the limit's period ends, or until an administrator releases the
+// limit.
 
-// presumeSpent adds the unspent part of a limit to both spent and presumed, if the limit's window began before the loss.
+// presumeSpent treats a usage limit as used up if lost log entries could have spent it. That is so if the key's creation, the start of the
+// limit's window and the last release all came before the loss. It then adds the rest of the limit to both *spent and *presumed.
 func (l Ledger) presumeSpent(k *Key, u *Use, limit UseLimit, window Time, spent, presumed *Amount) {
 	if lost := l.state.cluster.Unaccounted; k.CreatedAt.Before(lost) && window.Before(lost) && u.Released.Before(lost) {
 		rest := limit.minus(*spent)
@@ -16,16 +18,18 @@ func (l Ledger) presumeSpent(k *Key, u *Use, limit UseLimit, window Time, spent,
 	}
 }
 
-// usesOf returns the record of uses that a command changes. When a restore replays the command, the record
-// includes no presumed amount, because below presumedLevel a stored presumption could not be undone.
+// usesOf returns a key's record of uses, for a command that will change and store the record. While a restore replays the command, the
+// record leaves out the amounts that are only presumed to be spent. Below presumedLevel, such an amount could not be taken back once it was
+// stored.
 func (x *execution) usesOf(k *Key) Use { return x.state.Ledger().rolled(k, !x.alone) }
 
-// reachedBy reports whether nothing is left of the limit.
+// reachedBy reports whether the amount spent has used up the limit, in either operations or bytes.
 func (l UseLimit) reachedBy(spent Amount) bool {
 	return l.Operations != 0 && spent.Operations >= l.Operations || l.Bytes != 0 && spent.Bytes >= l.Bytes
 }
 
-// Unaccounted reports whether a key is refused because one of its limits is presumed to be spent.
+// Unaccounted reports whether uses of a key are refused because one of its usage limits is presumed to be spent after a restore or
+// recovery.
 func (l Ledger) Unaccounted(k *Key) bool {
 	if !k.CreatedAt.Before(l.state.cluster.Unaccounted) || k.Destroyed() {
 		return false
@@ -42,7 +46,7 @@ func (l Ledger) AllUnaccounted() iter.Seq[KeyName] {
 	}
 }
 
-// unaccountedKeys lists the keys whose limits the command releases.
+// unaccountedKeys lists the keys that the command selects, and that have a usage limit which is presumed to be spent.
 func (c ReleaseKeys) unaccountedKeys(s *State) (names []KeyName) {
 	if c.Name != "" {
 		if k := s.KeyRecord(c.Name); k != nil && s.Ledger().Unaccounted(k) {
@@ -58,7 +62,8 @@ func (c ReleaseKeys) unaccountedKeys(s *State) (names []KeyName) {
 	return names
 }
 
-// releaseLimits removes the presumed amounts from the selected keys' limits. Amounts that are known to be spent still count.
+// releaseLimits makes the selected keys usable again after a restore or recovery, by no longer presuming that their usage limits are spent.
+// Amounts that are known to be spent still count.
 func (c ReleaseKeys) releaseLimits(x *execution) error {
 	subject, id, detail := clusterSubject, "", ""
 	switch {
@@ -80,7 +85,7 @@ func (c ReleaseKeys) releaseLimits(x *execution) error {
 	if err := x.demandIf(true, x.deed.Approval); err != nil {
 		return err
 	}
-	// No barrier is needed: a node asks the leader before it refuses a use for its limit.
+	// No barrier is needed to tell the nodes, because a node always asks the leader before it refuses a use for exceeding a limit.
 	for _, name := range names {
 		k := x.state.KeyRecord(name)
 		u := x.state.Ledger().current(k)

@@ -2,29 +2,32 @@ package fsm
 
 import "reflect"
 
-// useTable holds the records of the keys that were used or limited. Most of them only say when one version was last used and how often.
-// Such a record is kept as a briefUse, in a quarter of the memory and without a pointer for the garbage collector to follow.
+// useTable holds the Use record of each key that has been used or has a usage limit. Most records only say how often a single version was
+// used, and when it was last used. Such a record is stored as a briefUse, which takes a quarter of the memory and has no pointer for the
+// garbage collector to follow.
 type useTable struct {
-	all sorted[KeyID, briefUse] // zero where the record is in full
-	// full has every record with a limit or a block. Each use of a key looks for such a record, so it helps that this tree is small.
+	// all has an entry for every record. The entry is zero if the record is stored in the field full instead.
+	all sorted[KeyID, briefUse]
+	// full has the records that do not fit a briefUse, including every record with a usage limit or a reserved block of uses. Each use of a
+	// key searches this tree, so it helps that the tree is small.
 	full sorted[KeyID, *Use]
 }
 
 type briefUse struct {
 	lastUsed   Time
-	operations uint32 // a larger count makes the record a full one
+	operations uint32 // if the count does not fit, the record is stored as a full Use
 	version    Version
 }
 
-// expand writes the full record into u, and reuses the array of u.Versions.
+// expand converts b to a full Use record, which it writes into u. It reuses the array of u.Versions.
 func (b briefUse) expand(u *Use, of KeyID) *Use {
 	v := VersionUse{Version: b.version, LastUsed: b.lastUsed, Protected: UseAccount{Spent: Amount{Operations: uint64(b.operations)}}}
 	*u = Use{Key: of, Versions: append(u.Versions[:0], v)}
 	return u
 }
 
-// brief returns the record as a briefUse, or zero if that would lose anything. Even an empty list counts, because
-// the digest distinguishes it from nil.
+// brief returns the record as a briefUse, or the zero value if the conversion would lose information. Even the difference between an empty
+// list and nil must be kept, because it changes the state's digest.
 func (u *Use) brief() briefUse {
 	if len(u.Versions) != 1 {
 		return briefUse{}
@@ -37,7 +40,7 @@ func (u *Use) brief() briefUse {
 	return b
 }
 
-// get returns nil if the key has no record.
+// get returns a key's record of uses, or nil if the key has none.
 func (t useTable) get(id KeyID) *Use {
 	if b, _ := t.all.Get(id); b != (briefUse{}) {
 		return b.expand(new(Use), id)
@@ -45,7 +48,8 @@ func (t useTable) get(id KeyID) *Use {
 	return t.getFull(id)
 }
 
-// getFull is a faster get for callers that need only limits and blocks. It may return nil for a record that has neither.
+// getFull is a faster version of get, for callers that need only a key's usage limits and reserved blocks of uses. It may return nil for a
+// key whose record has neither.
 func (t useTable) getFull(id KeyID) *Use {
 	u, _ := t.full.Get(id)
 	return u
@@ -78,14 +82,16 @@ func (t useTable) scan(yield func(*Use) bool) {
 	})
 }
 
-// useRecords is the kind of State.uses. Its records are always in full.
+// useRecords returns the row of the table kinds that says how State.uses is copied, written and restored. Snapshots always hold full Use
+// records, and never a briefUse.
 func useRecords(number byte) kind {
 	return kind{
 		number: number,
 		row:    reflect.TypeFor[Use](),
 		init:   func(s *State) { s.uses = useTable{newSorted[KeyID, briefUse](), newSorted[KeyID, *Use]()} },
 		copy:   func(from, to *State) { to.uses = useTable{from.uses.all.copy(), from.uses.full.copy()} },
-		scan: func(s *State, yield func(any) bool) { // any is the type of the rows of a kind
+		// yield takes a value of type any, because this signature is shared by all kinds of record.
+		scan: func(s *State, yield func(any) bool) {
 			s.uses.scan(func(u *Use) bool { return yield(u) })
 		},
 		inOrder: func(s *State) bool { return ascends(s.uses.scan, func(u *Use) KeyID { return u.Key }) },

@@ -3,9 +3,11 @@ package fsm
 import "time"
 
 const (
-	// manyVersions is the smallest number of versions from which a key that rotates every MinPeriod reaches MaxVersions within 31 days.
+	// manyVersions is the number of versions at which a key counts as close to MaxVersions. From this number on, a key that rotates at the
+	// shortest period, MinPeriod, reaches the limit within 31 days.
 	manyVersions = MaxVersions - int(31*day/MinPeriod)
-	// paceVersions is how many rotations show the pace of a key that is rotated by its uses, or by a job.
+	// paceVersions is the number of recent rotations from which VersionsRunOut estimates how often a key rotates. The estimate is needed
+	// for keys that are rotated after a number of uses, or by an external job.
 	paceVersions = 100
 )
 
@@ -28,7 +30,8 @@ func (s Schedule) VersionsRunOut(k *Key, now Time) Time {
 	}
 	latest := k.Versions[n-1].CreatedAt
 	if n > paceVersions {
-		// If the key has missed two rotations at this pace, the pace no longer applies, unless MaxVersions is what stopped the key.
+		// pace is the average time between recent rotations. It is ignored if the key has since missed two rotations at that pace, unless
+		// the key stopped rotating because it reached MaxVersions.
 		pace := latest.Sub(k.Versions[n-1-paceVersions].CreatedAt) / paceVersions
 		if n >= MaxVersions || now.Sub(latest) <= max(2*pace, day) {
 			shorten(max(pace, time.Second))

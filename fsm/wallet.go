@@ -11,28 +11,37 @@ import (
 )
 
 const (
-	// MaxWallets bounds the wallets of a cluster, because an import compares its key with every wallet. An HD wallet counts once.
+	// MaxWallets is the largest number of wallets in a cluster. The limit is needed because every imported key is compared with the key of
+	// every wallet. A hierarchical deterministic (HD) wallet counts once, however many addresses it has.
 	MaxWallets = 10_000
 
-	approveWallet = "wallet" // the operation in the rule of a wallet's approvers
-	maxExtended   = 256      // bytes of an xpub with its origin
+	// approveWallet is the value of Approval.Operation in the rule for a wallet's approvers.
+	approveWallet = "wallet"
+	// maxExtended is the largest size, in bytes, of an extended public key (xpub) together with its origin.
+	maxExtended = 256
 )
 
-// Account is what turns a wallet's public key into addresses. Replicas store it, and vault/wallet reads it.
+// Account holds the settings that are needed to derive addresses from a wallet's public key. Replicas only store them, and vault/wallet
+// interprets them.
 type Account struct {
-	Chain    Family `cbor:"1,keyasint,omitempty"`
-	Network  string `cbor:"2,keyasint,omitempty"` // if the family has several, and no chain ids
-	Script   string `cbor:"3,keyasint,omitempty"` // the kind of its addresses, if the family has several
-	Extended string `cbor:"4,keyasint,omitempty"` // the xpub of an HD wallet, with its origin
+	Chain Family `cbor:"1,keyasint,omitempty"`
+	// Network names the network. It is set only if the family of blockchains has several networks, and no chain ids to tell them apart.
+	Network string `cbor:"2,keyasint,omitempty"`
+	// Script is the type of the wallet's addresses. It is set only if the family of blockchains has several types.
+	Script string `cbor:"3,keyasint,omitempty"`
+	// Extended is the extended public key (xpub) of an HD wallet, together with its origin.
+	Extended string `cbor:"4,keyasint,omitempty"`
 	Address  string `cbor:"5,keyasint,omitempty"` // the wallet's first address
 
-	Multisig bool `cbor:"100,keyasint,omitempty" level:"3"` // its addresses are those of WalletRules.Descriptor, and it has none before
+	// Multisig reports that the wallet's addresses come from WalletRules.Descriptor. Such a wallet has no addresses until its rules have a
+	// descriptor.
+	Multisig bool `cbor:"100,keyasint,omitempty" level:"3"`
 }
 
-// HD reports whether the wallet has a range of addresses.
+// HD reports whether the wallet is hierarchical deterministic, which means that it derives a range of addresses from one key.
 func (a Account) HD() bool { return a.Extended != "" }
 
-// NewWallet makes a new key a wallet.
+// NewWallet is the part of a CreateKey command that makes the new key a wallet.
 type NewWallet struct {
 	Account Account     `cbor:"1,keyasint,omitzero"`
 	Rules   WalletRules `cbor:"2,keyasint,omitzero"`
@@ -43,24 +52,35 @@ type Wallet struct {
 	Key      KeyName     `cbor:"1,keyasint,omitempty" level:"2"`
 	Account  Account     `cbor:"2,keyasint,omitzero" level:"2"`
 	Rules    WalletRules `cbor:"3,keyasint,omitzero" level:"2"`
-	Created  uint64      `cbor:"4,keyasint,omitempty" level:"2"` // index
-	Revision uint64      `cbor:"5,keyasint,omitempty" level:"2"` // index at which it got these rules
+	Created  uint64      `cbor:"4,keyasint,omitempty" level:"2"` // the log index of the wallet's creation
+	Revision uint64      `cbor:"5,keyasint,omitempty" level:"2"` // the log index at which Rules was last set
 	BackedUp bool        `cbor:"6,keyasint,omitempty" level:"2"`
-	// Epoch is the epoch in which the wallet was created or released. In a later epoch, the record of its spending may be incomplete.
+	// Epoch is the cluster's epoch at the time when the wallet was created or last released. Every restore or recovery starts a new epoch,
+	// in which the record of the wallet's spending may be incomplete.
 	Epoch      uint32 `cbor:"7,keyasint,omitempty" level:"2"`
 	ReleasedAt Time   `cbor:"8,keyasint,omitempty" level:"2"`
 
-	Rescue *OpenRescue `cbor:"20,keyasint,omitempty" level:"3"` // it stays when its time is over: see RescueAt
-	Widest uint32      `cbor:"21,keyasint,omitempty" level:"3"` // the widest range of addresses that its rules have lowered
+	// Rescue is the rescue that was opened for the wallet, or nil. It stays set after it has expired, so use RescueAt to get a rescue that
+	// is still open.
+	Rescue *OpenRescue `cbor:"20,keyasint,omitempty" level:"3"`
+	// Widest remembers how many addresses the wallet had before its range was reduced. It is the largest value from which a change of rules
+	// has lowered Rules.Addresses.
+	Widest uint32 `cbor:"21,keyasint,omitempty" level:"3"`
 
-	Narrowed uint64           `cbor:"22,keyasint,omitempty" level:"3"` // index at which one of its address lists was last tightened
-	Refused  []refusedRequest `cbor:"23,keyasint,omitempty" level:"3"` // see CountRefusal
-	Stopped  bool             `cbor:"24,keyasint,omitempty" level:"3"` // by refusals, until ReleaseWallet
+	// Narrowed is the log index at which one of the wallet's address lists was last tightened.
+	Narrowed uint64 `cbor:"22,keyasint,omitempty" level:"3"`
+	// Refused holds the refused requests that count towards stopping the wallet: see CountRefusal.
+	Refused []refusedRequest `cbor:"23,keyasint,omitempty" level:"3"`
+	// Stopped reports that the wallet was stopped after too many refused requests. ReleaseWallet clears it.
+	Stopped bool `cbor:"24,keyasint,omitempty" level:"3"`
 
-	Completed uint64 `cbor:"100,keyasint,omitempty" level:"3"` // index at which it got its descriptor, if that was after its creation
+	// Completed is the log index at which a multisig wallet got its descriptor. It is set only if that happened after the wallet's
+	// creation.
+	Completed uint64 `cbor:"100,keyasint,omitempty" level:"3"`
 }
 
-// LastRestricted is the index of the last entry after which the wallet may refuse what it allowed before.
+// LastRestricted returns the log index of the latest change that may have made the wallet stricter. That is a change of its rules, or the
+// tightening of one of its address lists.
 func (w *Wallet) LastRestricted() uint64 { return max(w.Revision, w.Narrowed) }
 
 func (w *Wallet) id() KeyName { return w.Key }
@@ -80,18 +100,18 @@ func (ws Wallets) Of(name KeyName) *Wallet {
 // Count is the number of wallets.
 func (ws Wallets) Count() int { return ws.state.wallets.Len() }
 
-// All yields the wallets by name, after a name ("": from the start).
+// All yields the wallets whose names sort after the given name, in order of name. Pass "" to get every wallet.
 func (ws Wallets) All(after KeyName) iter.Seq[*Wallet] {
 	return func(yield func(*Wallet) bool) {
 		ws.state.wallets.Ascend(after, func(name KeyName, w *Wallet) bool { return name == after || yield(w) })
 	}
 }
 
-// Held reports whether a wallet waits for its approvers after a restore or a recovery. Custodians can vouch that no revocation
-// was lost, but they can hardly vouch that no signature was lost, so every new epoch holds every wallet.
+// Held reports whether a wallet is blocked after a restore or a recovery, until its approvers release it. Every restore and recovery holds
+// every wallet. Custodians can vouch that no revocation was lost, but they can hardly vouch that no record of a signature was lost.
 func (ws Wallets) Held(w *Wallet) bool { return w.Epoch != ws.state.cluster.Epoch }
 
-// approvalRule is the rule of a wallet's approvers.
+// approvalRule converts a wallet's setting for its approvers into an approval rule.
 func (ws Wallets) approvalRule(a Approvers) Approval {
 	roster, _ := ws.state.Roster()
 	rule := Approval{Operation: approveWallet, Quorum: cmp.Or(a.Count, roster.Threshold), Passkeys: a.Passkeys}
@@ -101,7 +121,7 @@ func (ws Wallets) approvalRule(a Approvers) Approval {
 	return rule
 }
 
-// Approvers lists the members of the group that approves for a wallet; nil for any other key.
+// Approvers lists the members of the group that approves a wallet's requests. It returns nil if the named key is not a wallet.
 func (ws Wallets) Approvers(name KeyName) (all []Who) {
 	w := ws.Of(name)
 	if w == nil {
@@ -113,7 +133,7 @@ func (ws Wallets) Approvers(name KeyName) (all []Who) {
 	return all
 }
 
-// approvalRules lists the distinct rules of all wallets' approvers.
+// approvalRules lists the approval rules of all wallets. Wallets with the same approvers contribute one rule.
 func (ws Wallets) approvalRules() (all []Approval) {
 	seen := map[Approvers]bool{}
 	for w := range ws.All("") {
@@ -136,8 +156,11 @@ func (ws Wallets) find(name KeyName) (*Key, *Wallet, error) {
 	return k, w, nil
 }
 
-// permitRescue lets a compromised or deactivated wallet sign, because its funds must still be able to leave it. A suspension
-// stops a rescue too, unless a compromise followed the suspension, because a compromised version cannot be resumed.
+// permitRescue decides whether a wallet in the given state may sign a rescue, which moves its funds to safety. A compromised or deactivated
+// wallet may, because its funds must still be able to leave it.
+//
+// A suspended wallet may not. If it is reported as compromised after the suspension, it may sign a rescue again, because a compromised
+// version can never be resumed.
 func (a *attempt) permitRescue(state KeyState) Permission {
 	switch state {
 	case StateCompromised, StateDeactivated:
@@ -148,7 +171,8 @@ func (a *attempt) permitRescue(state KeyState) Permission {
 	return denyUse(CodeState, "the wallet is %s and signs nothing; %s", state, remedy(state))
 }
 
-// SigningAction is the action by which a wallet's key signs in its present state.
+// SigningAction returns the action under which a wallet's key signs now: OpSignRescue if the key is compromised or deactivated, and
+// otherwise OpSignTransfer.
 func (k *Key) SigningAction() Action {
 	if state := k.PrimaryVersion().State; state == StateCompromised || state == StateDeactivated {
 		return OpSignRescue
@@ -160,7 +184,8 @@ func (k Key) errWalletRotation() error {
 	return invalid("key %s is a wallet and never rotates, because a new version would have another address: create another wallet", k.Name)
 }
 
-// check refuses a key that could not be a wallet, or that could get round its rules.
+// check validates a new wallet. It refuses a key that is unsuitable for a wallet, and a key that could be used without the wallet's rules,
+// such as an exportable key.
 func (n *NewWallet) check(x *execution, c CreateKey, from origin) error {
 	if n == nil {
 		return nil
@@ -217,7 +242,7 @@ func (x *execution) checkNotWalletKey(m Material) error {
 	return nil
 }
 
-// add stores the record of a key that is being created, and marks the key.
+// add stores the Wallet record for the new key k, and marks k as never exportable. It does nothing if n is nil.
 func (n *NewWallet) add(x *execution, k *Key) {
 	if n == nil {
 		return
@@ -228,7 +253,7 @@ func (n *NewWallet) add(x *execution, k *Key) {
 	})
 }
 
-// detail returns the text about the wallet in the event of its key's creation.
+// detail returns the description of the wallet for the event that records the key's creation. It returns "" if n is nil.
 func (n *NewWallet) detail() string {
 	if n == nil {
 		return ""
@@ -236,7 +261,8 @@ func (n *NewWallet) detail() string {
 	return fmt.Sprintf(" wallet=%s address=%s rules=%s", n.Account.Chain, n.Account.Address, n.Rules.hash())
 }
 
-// requested returns a copy without the fields that a node generates again for each attempt.
+// requested returns the new wallet as approvers see it. It leaves out the fields that depend on the key material, because a node generates
+// new material for each attempt to run the command.
 func (n *NewWallet) requested() *NewWallet {
 	if n == nil {
 		return nil
@@ -248,7 +274,8 @@ func (r *WalletRules) hash() string {
 	return fmt.Sprintf("sha256:%x", sha256.Sum256(must(encoding.Marshal(r))))
 }
 
-// demandEmptyConfirmation asks a wallet's approvers before its destruction is scheduled. No node can see a balance.
+// demandEmptyConfirmation requires the approval of a wallet's approvers before its destruction is scheduled. They must confirm that the
+// wallet is empty, because no node can see its balance.
 func (c ChangeKey) demandEmptyConfirmation(x *execution, k Key) error {
 	w := x.state.Wallets().Of(k.Name)
 	if w == nil || c.Action != ActionDestroy {
@@ -276,8 +303,8 @@ func (s *State) forgetWallet(name KeyName) {
 	s.wallets.Delete(name)
 }
 
-// walletRecordID returns the id of a record that belongs to a wallet. No name contains a space, so the ids of one wallet sort next to each
-// other.
+// walletRecordID returns the id of a record that belongs to a wallet: the wallet's name, a space, and id. Key names never contain a space,
+// so all ids of one wallet sort next to each other.
 func walletRecordID(name KeyName, id string) string { return string(name) + " " + id }
 
 func recordsOfWallet[V any](table sorted[string, V], name KeyName) (all []V) {

@@ -12,12 +12,14 @@ import (
 // SignedByWallet reports whether the event records a transaction or a message that a wallet has signed.
 func (e Event) SignedByWallet() bool { return e.InWalletHistory() && e.To != coinsEvent }
 
-// InWalletHistory reports whether RecountSignatures needs the event: it records a wallet's signature, or the coins of a large transaction.
+// InWalletHistory reports whether RecountSignatures needs the event. It needs the events that record a wallet's signature, and the extra
+// events that list the coins (inputs) of a large transaction.
 func (e Event) InWalletHistory() bool {
 	return (e.Action == OpSignTransfer || e.Action == OpSignRescue) && strings.HasPrefix(e.Subject, WalletSubject(""))
 }
 
-// SignedAt returns when the wallet made the signature. That is before the event's time if a restore has counted the signature again.
+// SignedAt returns when the wallet made the signature that the event records. That is usually the event's time. It is earlier if a restore
+// has recounted the signature, and so logged it again.
 func (e Event) SignedAt() Time {
 	if first, err := e.Fields().Time(firstAt); err == nil {
 		return first
@@ -25,18 +27,21 @@ func (e Event) SignedAt() Time {
 	return e.Time
 }
 
-// Recounted is what a restore has learnt about one wallet.
+// Recounted summarises the lost signatures that a restore has counted for one wallet.
 type Recounted struct {
 	Wallet     KeyName
 	Signatures int
-	// Unlisted is the number of recounted payments that count against no limit, because the restored rules lack the asset or the recipient.
+	// Unlisted is the number of recounted payments that could not be charged to any limit, because the restored rules do not list their
+	// asset or recipient.
 	Unlisted int
 }
 
-// RecountSignatures adds what wallets signed in a lost epoch to their limits, withdrawal ids, allowances and history, on
-// a state that no node serves yet. No rule is checked, because the signatures already exist. Each signature takes
-// one log index, starting at index. Duplicate events are ignored, and so are events that are not signatures of a
-// wallet in this state. backup is the state as it was saved, before the restore advanced its time.
+// RecountSignatures makes a restored state account for what wallets signed after the backup. It adds each signature in the lost events to
+// its wallet's limits, withdrawal ids, allowances and history. It checks no rules, because the signatures already exist. No node may be
+// serving the state yet.
+//
+// Each signature takes one log index, starting at index. backup is the state as it was saved, before the restore advanced its time.
+// Duplicate events are ignored, and so are events that are not signatures of a wallet in this state.
 func (m *Machine) RecountSignatures(index uint64, now Time, backup *State, lost []Event) (all []Recounted, events []Event) {
 	byWallet, coins := map[KeyName]*recount{}, coinsByTransaction(lost)
 	for _, e := range distinctSignatures(lost) {
@@ -48,7 +53,8 @@ func (m *Machine) RecountSignatures(index uint64, now Time, backup *State, lost 
 			byWallet[k.Name] = newRecount(m.work, backup, k)
 		}
 		x := m.alone(index, Entry{Command: SignTransfer{}.Command(e.Action), Actor: e.Actor, Time: now}, e.Time)
-		m.work.slideWindowsTo(min(e.Time, m.work.now)) // count the signature in the window that it was first counted in
+		// Slide the windows only as far as the time of the signature, so that it is counted in the same window as it originally was.
+		m.work.slideWindowsTo(min(e.Time, m.work.now))
 		parts := append(slices.Clone(coins[e.transactionKey()]), e)
 		whole, _ := WithCoins(parts)
 		byWallet[k.Name].add(x, ReadSigned(whole[0]))
@@ -66,8 +72,8 @@ func (m *Machine) RecountSignatures(index uint64, now Time, backup *State, lost 
 	return all, events
 }
 
-// distinctSignatures returns the signatures as they were first recorded, oldest first and without duplicates. A
-// signature that an earlier restore has counted appears in two logs.
+// distinctSignatures returns the events that record wallets' signatures, in their original form, oldest first and without duplicates.
+// Duplicates occur because a signature that an earlier restore has recounted appears in two logs.
 func distinctSignatures(events []Event) (all []Event) {
 	seen := map[string]bool{}
 	for _, e := range events {
@@ -84,10 +90,11 @@ func distinctSignatures(events []Event) (all []Event) {
 	return all
 }
 
-// transactionKey identifies the transaction that an event of a wallet's history belongs to.
+// transactionKey returns a map key that is the same for all events about one transaction of one wallet.
 func (e Event) transactionKey() string { return e.SubjectID + " " + ReadSigned(e).ID }
 
-// coinsByTransaction groups the events that list the coins of large transactions by transaction, and drops duplicates.
+// coinsByTransaction collects the extra events that list the coins (inputs) of large transactions. It groups them by transactionKey, and
+// drops duplicates.
 func coinsByTransaction(events []Event) map[string][]Event {
 	all := map[string][]Event{}
 	for _, e := range events {
@@ -106,11 +113,13 @@ func coinsByTransaction(events []Event) map[string][]Event {
 // recount counts the lost signatures of one wallet.
 type recount struct {
 	Recounted
-	spendOf map[string]*spend // by the id of any of its transactions; the spend may have changed or expired since
+	// spendOf maps the id of a transaction to its spend. The spend may have changed or expired since it was put in the map.
+	spendOf map[string]*spend
 }
 
-// newRecount puts back the spends and withdrawal ids that have expired since the backup. A lost fee bump may have extended their life, and
-// only these records say which inputs the fee bump shares with earlier transactions. Records that no fee bump extends expire again.
+// newRecount starts the recount of one wallet. It first puts back the spends and withdrawal ids that have expired since the backup. A fee
+// bump in the lost log may have extended their life, and only these records say which inputs the fee bump shares with earlier transactions.
+// Records that no fee bump extends will expire again.
 func newRecount(s, backup *State, k *Key) *recount {
 	r := &recount{Recounted{Wallet: k.Name}, map[string]*spend{}}
 	if backup.KeyRecordByID(k.ID) == nil {
@@ -132,9 +141,11 @@ func newRecount(s, backup *State, k *Key) *recount {
 	return r
 }
 
-// findSpend returns the spend that a lost transaction belongs to, and the inputs that it shares with every transaction
-// that it replaces. A later replacement must consume one of the shared inputs, so listing too many would let a
-// withdrawal be paid twice. shared is empty if the log shows no shared input.
+// findSpend returns the spend to which a lost transaction belongs. It also returns, as shared, the inputs that this transaction has in
+// common with every transaction that it replaces. shared is empty if the log shows no such input.
+//
+// A later transaction counts as a replacement if it consumes one of the shared inputs. Returning too many inputs would therefore let a
+// withdrawal be paid twice.
 func (r *recount) findSpend(s *State, c *SignTransfer, replaces string) (before *spend, shared []string) {
 	before, shared = s.Wallets().spendToJoin(c, c.Transfer.Hash()), c.Consumes
 	earlier := r.spendOf[replaces]
@@ -143,8 +154,10 @@ func (r *recount) findSpend(s *State, c *SignTransfer, replaces string) (before 
 		switch {
 		case !live:
 		case c.Nonce != nil, len(shared) == 0 && len(p.Consumes) == 1, strings.HasPrefix(p.Consumes[0], lostMark):
-			return p, p.Consumes // there is nothing to narrow
-		case len(shared) == 0: // it has kept some of the inputs, and the log does not say which
+			// The spend consumes a nonce, a single input or a placeholder, so its list cannot get any shorter.
+			return p, p.Consumes
+		// The replacement has kept some of the spend's inputs, but the log does not say which.
+		case len(shared) == 0:
 			return p, nil
 		case len(intersection(p.Consumes, shared)) > 0:
 			before = p
@@ -154,7 +167,9 @@ func (r *recount) findSpend(s *State, c *SignTransfer, replaces string) (before 
 	if linked {
 		shared = intersection(before.Consumes, shared)
 	}
-	for _, id := range c.Transfer.walletWithdrawalIDs() { // as in decision.checkWalletWithdrawalReuse
+	// A withdrawal id can also link the transaction to an earlier transaction. Keep only the inputs that the two share, as
+	// decision.checkWalletWithdrawalReuse does.
+	for _, id := range c.Transfer.walletWithdrawalIDs() {
 		used, has := s.withdrawals.Get(walletRecordID(c.Name, id))
 		if !has || used.Spend == before.Index || replaces == "" && used.Last != c.ID {
 			continue
@@ -166,7 +181,8 @@ func (r *recount) findSpend(s *State, c *SignTransfer, replaces string) (before 
 	switch {
 	case linked || replaces == "" || len(shared) == 1:
 		return before, shared
-	case earlier != nil: // the restored rules have a shorter period
+	// The replaced transaction's spend has already expired, because the restored rules have a shorter period.
+	case earlier != nil:
 		return before, intersection(earlier.Consumes, shared)
 	}
 	return before, nil
@@ -182,10 +198,11 @@ func (r *recount) add(x *execution, t SignedTransaction) {
 	c, chain := r.rebuildCommand(w, t), w.chain(t.ChainID)
 	hash := c.Transfer.Hash()
 	before, shared := r.findSpend(s, &c, t.Replaces)
-	if len(shared) == 0 { // only the same transaction can join this one: see Rejoin
+	// No shared input is known, so the spend consumes a placeholder. Only this very transaction can then join the spend: see Rejoin.
+	if len(shared) == 0 {
 		shared = []string{c.Transfer.lostPrefix() + formatUint(x.index)}
 	}
-	// Without Rules and Approval, a fee bump needs whatever approval the transfer itself would need.
+	// The fields Rules and Approval stay unset. A later fee bump therefore needs the same approval as a new transfer would.
 	g := signing{Transfer: hash, Payments: chain.countedPayments(&c.Transfer), Fee: c.Fee, ID: t.ID, At: x.first}
 	if s.FeatureLevel() >= WayOutLevel {
 		g.By = cmp.Or(cmp.Or(before.signing(hash), &g).By, x.entry.Actor)
@@ -199,7 +216,8 @@ func (r *recount) add(x *execution, t SignedTransaction) {
 	}
 	next.put(s, w)
 	r.spendOf[t.ID] = next
-	// The event does not say whether the ids came with a confirmation, so they are kept as if they did.
+	// The event does not say whether a second service confirmed the withdrawal ids. To be safe, they are remembered for as long as
+	// confirmed ids are.
 	c.bindWithdrawals(s, w, next, max(c.rememberedUntil(w, x.first), confirmableUntil(x.first)), nil)
 	if before.signing(hash) == nil {
 		c.changeAllowances(s)
@@ -212,7 +230,7 @@ func (r *recount) add(x *execution, t SignedTransaction) {
 	}
 }
 
-// rebuildCommand rebuilds as much of a transaction as its event has.
+// rebuildCommand rebuilds the SignTransfer command of a lost transaction, as far as the transaction's event allows.
 func (r *recount) rebuildCommand(w *Wallet, t SignedTransaction) SignTransfer {
 	chain := w.chain(t.ChainID)
 	c := SignTransfer{Name: w.Key, ID: t.ID, Fee: UnitsOf(Decimal(t.MaxFee).units(chain.coin().Decimals)), Transfer: Transfer{
@@ -238,7 +256,9 @@ func (r *recount) rebuildCommand(w *Wallet, t SignedTransaction) SignTransfer {
 		}
 		p := Payment{Token: a.Contract, To: paid.To, Amount: UnitsOf(Decimal(paid.Amount).units(a.Decimals)), Own: paid.Own}
 		p.Withdrawal = paid.Withdrawal
-		if paid.Allowance { // the log does not say whether it replaced the earlier allowance, so the sum is the bound
+		// The log does not say whether this allowance replaced the earlier allowance or added to it. Assume that it added, because the sum
+		// is an upper bound.
+		if paid.Allowance {
 			p.Allowance = AddsAllowance
 		}
 		c.Transfer.Payments = append(c.Transfer.Payments, p)
@@ -246,11 +266,14 @@ func (r *recount) rebuildCommand(w *Wallet, t SignedTransaction) SignTransfer {
 	return c
 }
 
-// lostMark is the start of every lostPrefix.
+// lostMark begins every placeholder that stands for the unknown inputs of a recounted transaction: see lostPrefix.
 const lostMark = "lost/"
 
-// lostPrefix returns the prefix of the placeholder that a recounted transfer consumes if its event does not name its inputs. The prefix
-// hashes the payments, so that an event which understates them, in a log that nobody has signed, cannot get a transaction past the limits.
+// lostPrefix returns the prefix of a placeholder for a transfer's inputs. A restore records the placeholder in spend.Consumes if the lost
+// event does not name the real inputs.
+//
+// The prefix includes a hash of the payments, because the event may come from an unsigned log. If a forged event understates the payments,
+// the real transaction does not match the placeholder, and so cannot get past the limits.
 func (t *Transfer) lostPrefix() string {
 	text := fmt.Appendln(nil, t.ChainID, t.From)
 	for _, p := range t.Payments {
@@ -259,11 +282,15 @@ func (t *Transfer) lostPrefix() string {
 	return fmt.Sprintf("%s%x/", lostMark, sha256.Sum256(text))
 }
 
-// Rejoin makes a transaction that a restore has counted consume what the restore recorded for it, so that replicas treat it as a repeat.
-// hasID reports whether the transaction has the given id. The proposer decides this, because replicas never see the transaction's bytes.
+// Rejoin lets replicas recognise a transaction that a restore has already counted, so that they treat it as a repeat. If the restore
+// recorded a placeholder for the transaction's inputs, Rejoin sets c.Consumes to that placeholder.
+//
+// hasID reports whether the transaction has the given id. The proposer must call Rejoin, because replicas never see the transaction's
+// bytes.
 func (ws Wallets) Rejoin(c *SignTransfer, hasID func(string) bool) {
 	prefix := c.Transfer.lostPrefix()
-	for _, id := range c.Transfer.walletWithdrawalIDs() { // an id can outlive its spend
+	// Search the withdrawal ids as well as the spends, because an id can be remembered after its spend has expired.
+	for _, id := range c.Transfer.walletWithdrawalIDs() {
 		u, has := ws.state.withdrawals.Get(walletRecordID(c.Name, id))
 		if has && len(u.Consumes) == 1 && strings.HasPrefix(u.Consumes[0], prefix) && hasID(u.Last) {
 			c.Consumes = u.Consumes

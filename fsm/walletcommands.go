@@ -11,13 +11,15 @@ type SetWalletRules struct {
 	Rules  WalletRules `cbor:"2,keyasint,omitzero"`
 	Reason string      `cbor:"3,keyasint,omitempty"`
 
-	Address string `cbor:"100,keyasint,omitempty" level:"3"` // the descriptor's first address, as the proposer has derived it
+	// Address is the first address of the multisig descriptor in Rules, as derived by the node that proposes the command.
+	Address string `cbor:"100,keyasint,omitempty" level:"3"`
 }
 
 func (c SetWalletRules) key() KeyName { return c.Name }
 
-// basis returns the revisions of the rules and allow lists that approvers have compared the new rules with. An
-// approval must not undo a later tightening, nor cover addresses that were added to a new list afterwards.
+// basis returns what an approval of this command depends on: the revisions of the wallet's current rules, and of the allow lists that the
+// new rules add. The approval no longer counts if any of them changes. Otherwise it could undo a later tightening of the rules, or cover
+// addresses that were added to a list after the approvers saw it.
 func (c SetWalletRules) basis(s *State) any {
 	w := s.Wallets().Of(c.Name)
 	all := []uint64{w.Revision}
@@ -51,7 +53,8 @@ func (c SetWalletRules) apply(x *execution) error {
 			return err
 		}
 	}
-	x.asked = true // tighter rules need no approval
+	// Mark the check for approvals as done, because rules that are only tighter need no approval.
+	x.asked = true
 	change := "tighter"
 	if why := c.Rules.WhyLooser(&was.Rules, was.Account.Chain); why != "" {
 		change = "approved"
@@ -85,8 +88,8 @@ func (c SetWalletRules) apply(x *execution) error {
 	return nil
 }
 
-// replay applies rules that are tighter than the restored rules, and skips rules that only allow more. If the
-// rules are tighter in some parts and looser in others, the restore puts the key on hold.
+// replay repeats a change of rules in a restore, if the new rules are tighter than the restored rules. It skips new rules that only allow
+// more. If they are tighter in some parts and looser in others, the restore puts the key on hold.
 func (c SetWalletRules) replay(r *restore) Taken {
 	w := r.state.Wallets().Of(c.Name)
 	switch {
@@ -99,12 +102,14 @@ func (c SetWalletRules) replay(r *restore) Taken {
 	return r.finish(keySubject(c.Name))
 }
 
-// WhyWalletHeld begins the stored cause of a request that releases a wallet in a new epoch. Replay depends on the text.
+// WhyWalletHeld tells approvers why a wallet must be released after a restore or recovery. It is stored at the start of the request's
+// cause, so the text must not change: replaying the log must produce the same state.
 const WhyWalletHeld = "what the wallet signed before the restore or recovery may be missing from its limits and its history: " +
 	"compare them with the chain"
 
-// ReleaseWallet ends the hold on a wallet after a new epoch began. By approving, the wallet's approvers accept
-// that its last signatures may not be counted. The command also ends a stop after refusals.
+// ReleaseWallet lets a wallet sign again after a restore or recovery has put it on hold. By approving the command, the wallet's approvers
+// accept that its last signatures may be missing from its limits. The command also releases a wallet that was stopped after too many
+// refused requests.
 type ReleaseWallet struct {
 	Name   KeyName `cbor:"1,keyasint,omitempty"`
 	Reason string  `cbor:"2,keyasint,omitempty"`
@@ -138,7 +143,8 @@ func (c ReleaseWallet) apply(x *execution) error {
 	next := *was
 	if next.Stopped, next.Refused = false, nil; ws.Held(was) {
 		next.Epoch, next.ReleasedAt = x.state.cluster.Epoch, x.state.now
-		next.Rescue = nil // the record of what the rescue has spent of its budgets may be lost
+		// Close any open rescue, because the record of how much of its budgets it has spent may be lost.
+		next.Rescue = nil
 	}
 	x.state.wallets.Set(c.Name, &next)
 	x.result.KeyID = k.ID
@@ -146,7 +152,8 @@ func (c ReleaseWallet) apply(x *execution) error {
 	return nil
 }
 
-// RecordWalletBackup is a node's report that it has written a backup of the state at an index.
+// RecordWalletBackup is a node's report that it has written a backup of the state at the log index Index. It marks the wallets in that
+// backup as backed up.
 type RecordWalletBackup struct {
 	Index uint64 `cbor:"1,keyasint,omitempty"`
 }
@@ -163,7 +170,8 @@ func (c RecordWalletBackup) apply(x *execution) error {
 	return nil
 }
 
-// FirstBackedUpBy lists the wallets that a backup at the given index contains, and that are not known to be in any other backup.
+// FirstBackedUpBy lists the wallets for which a backup at the given log index is the first backup. These wallets are in that backup, and
+// are not yet marked as backed up.
 func (ws Wallets) FirstBackedUpBy(backup uint64) (all []*Wallet) {
 	for w := range ws.All("") {
 		if !w.BackedUp && max(w.Created, w.Completed) <= backup {

@@ -15,39 +15,58 @@ type decision struct {
 	state  *State
 	level  uint32 // the feature level whose rules apply
 	op     Action
-	by     Actor // empty: anybody
+	by     Actor // the caller; if empty, the decision is for any caller
 	key    *Key
 	wallet *Wallet
-	chain  chainView // empty if the rules do not list the transfer's chain
+	chain  chainView // the rules for the transfer's blockchain; empty if the wallet has none
 
-	fee               *big.Int // with the estimate of data fees
-	terms             Terms
-	payments          []Payment // the payments that count against limits
-	consumes          []string  // the part of Consumes that the spend keeps: see checkWalletWithdrawalReuse
-	replacedExpiredID string    // the id of a transaction outside the window that it replaces
-	before            *spend    // the spend that the transaction joins
-	known             *signing  // the same transfer's signing in that spend; nil unless this is a fee bump or a repeat
-	signing           signing
-	rescue            *OpenRescue // the open rescue after this transaction, if that rescue allows it
-	waived            bool        // below WayOutLevel: its payments are taken for a cancellation, and do not count
-	routine           bool        // see Assessment
-	spendFull         bool        // its spend has no room for another transfer
+	// fee is the transaction's fee, plus an estimate of the fee for its data.
+	fee   *big.Int
+	terms Terms
+	// payments lists the transfer's payments that count against limits.
+	payments []Payment
+	// consumes lists the nonce or inputs to record for the spend. It is all or part of SignTransfer.Consumes: see
+	// checkWalletWithdrawalReuse.
+	consumes []string
+	// replacedExpiredID is the id of an earlier transaction that this transaction replaces, if the earlier transaction has already left the
+	// wallet's window.
+	replacedExpiredID string
+	// before is the spend that the transaction joins, as it is before the transaction is added.
+	before *spend
+	// known is the earlier signing of the same transfer in that spend. It is nil unless the transaction is a fee bump or a repeat.
+	known   *signing
+	signing signing
+	// rescue is set if the wallet's open rescue allows the transaction. It is that rescue as it will be after the transaction.
+	rescue *OpenRescue
+	// waived reports that the transaction is treated as a cancellation, so its payments do not count against limits. That happens only
+	// below WayOutLevel.
+	waived bool
+	// routine reports that a refusal is no sign of misuse: see Assessment.Routine.
+	routine bool
+	// spendFull reports that the transaction's spend already has the largest allowed number of different transfers.
+	spendFull bool
 
-	duplicate *withdrawal // the id for which checkWalletWithdrawalReuse has refused
-	oversized error       // set if the transaction would exceed a limit even in an empty window
+	// duplicate is the record of an already used withdrawal id, if checkWalletWithdrawalReuse has refused the transaction because of it.
+	duplicate *withdrawal
+	// oversized is set if the transaction alone exceeds a limit, so that it would be refused even if the wallet had spent nothing.
+	oversized error
 
-	accepted map[string]Time // when each confirmation that was verified was issued, by its withdrawal id
+	// accepted records the withdrawal confirmations that were verified. It maps each withdrawal id to the time at which its confirmation
+	// was issued.
+	accepted map[string]Time
 
-	approval string // why the wallet's approvers must agree; empty: they need not
+	// approval says why the wallet's approvers must approve the transaction. It is empty if they need not.
+	approval string
 	limits   []LimitUse
 }
 
-// chain returns the wallet's rules for a chain. If the wallet has none, it returns empty rules that only name the chain's coin.
+// chain returns the wallet's rules for the blockchain with the given id. If the wallet has none, it returns empty rules that only name that
+// blockchain's coin.
 func (w *Wallet) chain(id uint64) chainView {
 	return w.Account.Chain.view(cmp.Or(w.Rules.Chain(id), &ChainRules{ChainID: id}))
 }
 
-// decide applies a wallet's rules. Op is OpSignTransfer or OpSignRescue.
+// decide evaluates a transaction against its wallet's rules. op is OpSignTransfer or OpSignRescue.
 func (ws Wallets) decide(c *SignTransfer, op Action, by Actor) (decision, error) {
 	return ws.decideAt(ws.state.FeatureLevel(), c, op, by)
 }
@@ -70,7 +89,8 @@ func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action, by Actor) (
 	if op == OpSignRescue {
 		return d, cmp.Or(d.checkRescue(), d.checkWalletWithdrawalReuse())
 	}
-	// Replay needs this order; Assessment.classify reorders.
+	// The order of these checks must not change, because replaying the log must give the same refusals. Assessment.classify chooses which
+	// refusal to report to the caller, in an order of its own.
 	err = firstRefusal(d.checkNotStopped, d.checkRules, d.checkWalletWithdrawalReuse, d.checkCapacity)
 	return d, err
 }
@@ -86,7 +106,8 @@ func firstRefusal(steps ...func() error) error {
 
 // checkState refuses the transaction if the wallet's state forbids every signature.
 func (d *decision) checkState() error {
-	if by := d.key.suspension(); by.Index != 0 { // Permit would advise a rotation
+	// A suspension gets its own message here, because the message from Permit would advise a rotation, and a wallet cannot rotate.
+	if by := d.key.suspension(); by.Index != 0 {
 		return refuse(CodeState, "wallet %s is suspended (%s), and signs nothing until it is resumed (conclave key resume)",
 			d.Name, clip(by.Reason))
 	}
@@ -130,8 +151,8 @@ func (d *decision) prepare() {
 	d.before, d.payments, d.consumes = d.state.Wallets().spendToJoin(d.SignTransfer, hash), d.chain.countedPayments(t), d.Consumes
 	d.known = d.before.signing(hash)
 	if d.known == nil && d.chain.family.exclusion == byBytes && len(d.before.Signings) > 0 {
-		// These are the same bytes, described differently, for example without their withdrawal id. They are treated as
-		// the known transfer, because an approval for them would be spent on other bytes.
+		// These exact bytes were signed before, but the caller now describes them differently, for example without their withdrawal id.
+		// Treat them as the transfer that is already known. A new approval, if one were requested, would end up being used for other bytes.
 		d.known = &d.before.Signings[0]
 		hash, d.payments = d.known.Transfer, d.known.Payments
 	}
@@ -143,7 +164,8 @@ func (d *decision) prepare() {
 		}
 	}
 	if ceiling := d.chain.Fees.PerTransaction.units(coin.Decimals); d.Size > 0 {
-		// A way out may have to outbid an attacker, and approvers see the fee.
+		// A rescue, cancellation or revocation may have to outbid an attacker, so its fee may exceed the wallet's ceiling. The approvers
+		// see that fee in the terms.
 		if d.fee.Cmp(ceiling) > 0 && (d.op == OpSignRescue || d.mayExceedFeeLimit()) {
 			ceiling = d.fee
 		}
@@ -161,12 +183,14 @@ func (d *decision) prepare() {
 		if a := d.known.Approval; a != nil && d.fee.Cmp(a.FeeCeiling.Int()) <= 0 {
 			d.signing.Approval = a
 		}
-		d.signing.By = cmp.Or(d.known.By, d.signing.By) // another client's fee bump does not free the limit of the first
+		// The transfer stays charged to the client that first asked for it, so that a fee bump by another client does not free the first
+		// client's limit.
+		d.signing.By = cmp.Or(d.known.By, d.signing.By)
 	}
 }
 
-// takenForCancellation applies the rule of feature level 2: a replacement that pays only the wallet counts against
-// no limit, whatever inputs it adds.
+// takenForCancellation reports whether the transaction counts as a cancellation under the rule of feature level 2. Under that rule, a
+// replacement that pays only the wallet itself counts against no limit, whatever inputs it adds.
 func (d *decision) takenForCancellation() bool {
 	if d.known != nil {
 		return len(d.known.Payments) == 0
@@ -181,16 +205,16 @@ func (d *decision) forbid(format string, args ...any) error {
 	return refuse(CodeDenied, "%s%s", forbiddenPrefix(d.Name), fmt.Sprintf(format, args...))
 }
 
-// requireApprovers records the first reason for which the wallet's approvers must agree, unless they have already
-// approved this transfer in this spend.
+// requireApprovers notes that the wallet's approvers must approve the transaction, and why. Only the first reason is kept. It does nothing
+// if they have already approved the same transfer in this spend.
 func (d *decision) requireApprovers(why string) {
 	if !d.signing.approved() {
 		d.approval = cmp.Or(d.approval, why)
 	}
 }
 
-// checkRescue decides for a wallet that is compromised or deactivated. No limit applies, but the wallet may pay only
-// its rescue address and itself.
+// checkRescue checks a transaction of a wallet that is compromised or deactivated. Spending limits do not apply, but the wallet may pay
+// only its rescue address and its own addresses.
 func (d *decision) checkRescue() error {
 	state, to := d.key.PrimaryVersion().State, d.wallet.Rules.Rescue
 	if to == "" {
@@ -207,7 +231,9 @@ func (d *decision) checkRescue() error {
 	if d.approval != "" && open != nil && d.by == open.Plan.By.Actor(d.state.cluster.ID) {
 		d.approval = d.chargeOpenRescue()
 	}
-	if d.level >= WayOutLevel { // an approval or the open rescue bounds its signings
+	// From this level on, the number of signings needs no limit here, because each signing needs an approval or is charged to the open
+	// rescue.
+	if d.level >= WayOutLevel {
 		return nil
 	}
 	return d.checkSigningCount()
@@ -259,10 +285,12 @@ func (d *decision) checkListed() error {
 
 func (d *decision) spendAfter() *spend { return d.before.withSigning(d.signing, d.consumes) }
 
-// checkCapacity bounds how many spends, withdrawal ids and allowances the state keeps. It never refuses a fee bump.
+// checkCapacity refuses a transaction that would make the state keep too many spends, withdrawal ids or allowances. It never refuses a fee
+// bump.
 func (d *decision) checkCapacity() error {
 	own, all := d.state.windows.count(d.Name, spendCount), max(d.state.spends.Len(), d.state.withdrawals.Len())
-	if d.level >= WayOutLevel { // ids can outlast their spends, and one wallet must not fill the table of all
+	// Count the wallet's withdrawal ids too. They can outlast their spends, and one wallet must not fill the table that all wallets share.
+	if d.level >= WayOutLevel {
 		own = max(own, d.state.windows.count(d.Name, withdrawalCount))
 	}
 	grows := len(d.before.Signings) == 0 || d.known == nil && len(d.Transfer.walletWithdrawalIDs()) > 0
@@ -298,23 +326,29 @@ func (d *decision) classRules() []Approval {
 	return d.state.Approvals().For(d.op.Deed(), d.state.Classes().Record(d.key.Class))
 }
 
-// Assessment is what a wallet's rules say of a transaction.
+// Assessment is the result of checking a transaction against a wallet's rules, without signing it.
 type Assessment struct {
-	Result   Result     // CodeOK, or the refusal
-	Approval string     // why approvers must agree first; empty: they need not
-	Limits   []LimitUse // the limits that it counts against, as they would be afterwards
-	// Routine reports that the refusal is no sign of misuse. Any customer can reach a limit for one destination, and a
-	// correct client can find that its withdrawal or its bytes were signed already.
+	// Result has CodeOK if the rules allow the transaction, and otherwise the refusal.
+	Result Result
+	// Approval says why approvers must approve the transaction first. It is empty if they need not.
+	Approval string
+	// Limits lists the limits that the transaction counts against, with the amounts that they would have after it.
+	Limits []LimitUse
+	// Routine reports that the refusal is not a sign of misuse. For example, any customer can reach the limit for one destination, and a
+	// correct client can find that its withdrawal or its transaction has already been signed.
 	Routine bool
-	// Refusal classifies a Result that is not CodeOK. Duplicate is the withdrawal id that caused the refusal, if any. Only Vet sets them.
+	// Refusal classifies the refusal if Result is not CodeOK. Duplicate is the withdrawal id that caused the refusal, if any. Only Vet sets
+	// these two fields.
 	Refusal   RefusalClass
 	Duplicate string
-	// Supersedes has the ids of the requests that the proposer must withdraw first. Only Vet sets it.
+	// Supersedes lists the ids of the requests for approval that this transaction replaces. The proposer must withdraw them first. Only Vet
+	// sets this field.
 	Supersedes []string
 	decision   decision
 }
 
-// Assess decides about an identity's transaction as SignTransfer or SignRescue would at the state's time, and changes nothing.
+// Assess checks a transaction of the caller by against the wallet's rules, without changing the state. It decides as SignTransfer or
+// SignRescue would at the state's current time.
 func (ws Wallets) Assess(c *SignTransfer, op Action, by Actor) Assessment {
 	d, err := ws.decide(c, op, by)
 	a := Assessment{Limits: d.limits, decision: d}
@@ -326,12 +360,12 @@ func (ws Wallets) Assess(c *SignTransfer, op Action, by Actor) Assessment {
 	return a
 }
 
-// Words is the transfer as its approvers would see it.
+// Words returns the lines of text that describe the transfer to its approvers.
 func (a Assessment) Words() []string {
 	return Words(SignTransfer{Name: a.decision.Name, Transfer: a.decision.Transfer, Terms: a.decision.terms})
 }
 
-// Fee is the most that the transaction can pay, with its unit; empty for a message.
+// Fee returns the highest fee that the transaction can pay, formatted with its unit. It returns "" for a message, which has no fee.
 func (a Assessment) Fee() string {
 	if d := &a.decision; d.Size > 0 && d.fee != nil {
 		return d.chain.coin().format(d.fee)
@@ -339,7 +373,8 @@ func (a Assessment) Fee() string {
 	return ""
 }
 
-// Repeats reports whether the wallet remembers that it has signed these bytes, on a chain without a nonce.
+// Repeats reports whether the wallet has a record of signing exactly this transaction before. It applies only to blockchains that have no
+// nonce, and identify a transaction by its bytes.
 func (a Assessment) Repeats() bool {
 	d := &a.decision
 	return d.before != nil && d.chain.family.exclusion == byBytes && (d.known != nil || d.replacedExpiredID != "")

@@ -3,11 +3,13 @@ package fsm
 import "slices"
 
 const (
-	// minDestination is the length of the shortest address of BIP-350, which has a witness program of two bytes.
+	// minDestination is the smallest length of a recipient's address. It is the length of the shortest address in BIP-350, whose witness
+	// program has two bytes.
 	minDestination = 14
 )
 
-// isDestination reports whether s could be the address of a recipient, and cannot be mistaken for a group such as ToAny.
+// isDestination reports whether s could be the address of a recipient. The minimum length ensures that an address cannot be mistaken for
+// the name of a group of destinations, such as ToAny.
 func isDestination(s string) bool { return len(s) >= minDestination && isWord(s, maxDestination) }
 
 // destinationValidator returns the function that validates a destination at the cluster's feature level.
@@ -20,8 +22,8 @@ func (s *State) destinationValidator() func(string) bool {
 
 func isShortDestination(s string) bool { return !isAddress(s) && isDestination(s) }
 
-// needOfDestinations returns the feature level that a command needs if it has a short destination, so that a node
-// can say why it does not propose the command. Replicas at level 2 refuse a short destination as malformed.
+// needOfDestinations returns the feature level that a command needs if it contains a very short destination address. Replicas at level 2
+// would refuse such an address as malformed. With this result, a node can decline to propose the command, and tell the caller why.
 func needOfDestinations(c Command) need {
 	var short bool
 	switch c := c.(type) {
