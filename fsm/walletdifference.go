@@ -8,10 +8,11 @@ import (
 	"strings"
 )
 
-// Difference lists what an open request would change in a wallet's rules. It returns nil for any other request.
-// Like Words, its text is only for people and is not part of the state, so it is the same at every feature level.
+// Difference lists what an open request for approval would change in a wallet's rules. It returns nil if the request is closed or is not
+// for a change of rules. The text is only shown to people and is not part of the state, so it does not depend on the feature level. The
+// same is true of Words.
 func (ws Wallets) Difference(r *ChangeRequest) []string {
-	command, _ := DecodeCommand(r.Command) // the state machine has encoded it
+	command, _ := DecodeCommand(r.Command) // this cannot fail, because the state machine encoded the command
 	set, sets := command.(SetWalletRules)
 	switch w := ws.Of(set.Name); {
 	case !sets || w == nil || r.Ended != "":
@@ -23,8 +24,9 @@ func (ws Wallets) Difference(r *ChangeRequest) []string {
 	}
 }
 
-// WhyOutdated returns why an open request for a wallet's command can no longer be executed, or "" if no such reason is known. The request
-// stays open until someone tries to execute it or it expires, and people should not spend approvals on it in the meantime.
+// WhyOutdated returns the reason why an open request for approval of a wallet's command can no longer be executed, or "" if no reason is
+// known. An outdated request stays open until someone tries to execute it or it expires. The reason tells people not to spend approvals on
+// it in the meantime.
 func (ws Wallets) WhyOutdated(r *ChangeRequest, c Command) string {
 	const otherRules = "the wallet's rules have changed since it was opened"
 	w := ws.Of(KeyOf(c))
@@ -48,7 +50,9 @@ func (ws Wallets) WhyOutdated(r *ChangeRequest, c Command) string {
 	default:
 		return ""
 	}
-	for _, id := range t.walletWithdrawalIDs() { // with a nonce, the request could still replace that transaction
+	// A withdrawal that was signed after the request was opened makes the request outdated. The exception is a chain on which transactions
+	// can replace each other, for example by a nonce: there the request could still replace the signed transaction.
+	for _, id := range t.walletWithdrawalIDs() {
 		if used, has := ws.state.withdrawals.Get(walletRecordID(w.Key, id)); has && used.Spend > r.Index && !w.Account.Chain.Replaces() {
 			return fmt.Sprintf("withdrawal %s was signed in transaction %s since it was opened", id, used.Last)
 		}
@@ -63,11 +67,12 @@ func (ws Wallets) WhyOutdated(r *ChangeRequest, c Command) string {
 // RuleChange is one difference between two sets of a wallet's rules.
 type RuleChange struct {
 	Path     RulePath
-	Says     Phrase // what happens there
-	Was, Now Value  // only if one value replaces another
+	Says     Phrase // describes the change to the field at Path
+	Was, Now Value  // the old and the new value; set only if one value replaces another
 }
 
-// RulePath leads to a field of the rules. A step into a list has the subject of the entry as its value.
+// RulePath locates a field in a wallet's rules, with one Term for each level of nesting. If a level is a list, the Term's value identifies
+// the entry of that list, such as a token by its symbol.
 type RulePath []Term
 
 func (p RulePath) word() string {
@@ -78,7 +83,7 @@ func (p RulePath) word() string {
 	return strings.Join(steps, ".")
 }
 
-// Difference prints each of Changes as a line.
+// Difference describes how the rules r differ from the earlier rules was. It returns one line of text for each result of Changes.
 func (r *WalletRules) Difference(was *WalletRules, f Family) (lines []string) {
 	for _, c := range r.Changes(was, f.chainName) {
 		lines = append(lines, Word(Phrase{c.Path, c.Says}))
@@ -86,8 +91,8 @@ func (r *WalletRules) Difference(was *WalletRules, f Family) (lines []string) {
 	return lines
 }
 
-// Changes returns each value that differs from the earlier rules. It uses reflection, so no field can be left out.
-// The order of a list has no meaning, and is ignored.
+// Changes returns every difference between the rules r and the earlier rules was. It walks the rules by reflection, so that no field can be
+// left out. It ignores the order of a list, which has no meaning.
 func (r *WalletRules) Changes(was *WalletRules, chainName func(id uint64) string) []RuleChange {
 	d := difference{chainName: chainName}
 	d.compare(nil, reflect.ValueOf(*was), reflect.ValueOf(*r))
@@ -122,7 +127,8 @@ func (d *difference) compare(path RulePath, was, now reflect.Value) {
 	}
 }
 
-// compareLists pairs each entry with at most one earlier entry. An entry without a partner is reported as added or removed as a whole.
+// compareLists records the differences between an old and a new list of rules. It pairs each new entry with at most one old entry, and
+// compares the two. An entry without a partner is reported as a whole, as added or removed.
 func (d *difference) compareLists(path RulePath, was, now reflect.Value) {
 	var earlier []reflect.Value
 	for _, entry := range was.Seq2() {
@@ -144,8 +150,8 @@ func (d *difference) compareLists(path RulePath, was, now reflect.Value) {
 	}
 }
 
-// addFallbacks reports the destinations that lose their own limit but can still be paid under ToAny. Without this
-// note, their removal would look like a tightening.
+// addFallbacks reports the destinations that lose their own limit but can still be paid, because the limit for any address (ToAny) now
+// applies to them. Without this report, removing such a destination would look like a tightening of the rules.
 func (d *difference) addFallbacks(was, now *ChainRules) {
 	for _, before := range was.Limits {
 		others := now.limit(before.Asset, ToAny)
@@ -157,7 +163,8 @@ func (d *difference) addFallbacks(was, now *ChainRules) {
 	}
 }
 
-// sameSubject reports whether two entries of a list are rules for the same thing. Entries of other types pair only if they are equal.
+// sameSubject reports whether two entries of a list are rules for the same thing, such as the same chain or the same token. Entries of a
+// type that is not handled below match only if they are equal.
 func sameSubject(was, now reflect.Value) bool {
 	switch a := was.Interface().(type) {
 	case ChainRules:
@@ -174,7 +181,8 @@ func sameSubject(was, now reflect.Value) bool {
 	return reflect.DeepEqual(was.Interface(), now.Interface())
 }
 
-// subject names an entry of a list by what sameSubject compares.
+// subject returns a name for an entry in a list of rules, such as a token's symbol. The name is built from the fields that sameSubject
+// compares.
 func (d *difference) subject(entry reflect.Value) Value {
 	switch e := entry.Interface().(type) {
 	case ChainRules:
@@ -193,7 +201,7 @@ func isRuleList(v reflect.Value) bool {
 	return v.Kind() == reflect.Slice && v.Type().Elem().Kind() != reflect.Uint8
 }
 
-// ruleValue writes a part of the rules on one line, much as a rules file has it.
+// ruleValue formats a part of a wallet's rules on one line, in nearly the syntax of a rules file.
 func ruleValue(v reflect.Value) Value {
 	const unset = Unset("unset")
 	var parts []Value

@@ -7,20 +7,21 @@ import (
 	"strings"
 )
 
-// Family is the kind of chain that a wallet is for. It is fixed when the key is made, and such a key signs nothing else: anyone who
-// could have it sign a bare hash could make any transaction.
+// Family is the kind of blockchain that a wallet signs for. It is fixed when the wallet's key is created, and that key signs for no other
+// purpose. If the key could sign a bare hash, any caller could obtain a signature for any transaction.
 type Family string
 
 // The families of wallets.
 const (
-	Ethereum Family = "ethereum" // and every chain with its transactions
+	Ethereum Family = "ethereum" // also every other chain that uses Ethereum's transaction format
 	Bitcoin  Family = "bitcoin"
 	Tron     Family = "tron"
 	Solana   Family = "solana"
 )
 
-// families holds everything that Apply knows about chains. No other file of this package names a chain. A released row never changes,
-// because its values are in the results and refusals of stored entries. See "Adding a chain" in vault/wallet/DESIGN.md.
+// families is the table of everything that Apply knows about blockchains. No other file of this package names a chain. A row must never
+// change once it is released, because its values appear in the results and refusals of stored log entries. See "Adding a chain" in
+// vault/wallet/DESIGN.md.
 var families = []family{
 	{
 		name: Ethereum, title: "Ethereum", level: walletLevel,
@@ -45,34 +46,35 @@ var families = []family{
 	},
 }
 
-// family is a row of families.
+// family holds the properties of one kind of blockchain. It is a row of the table families.
 type family struct {
 	name       Family
-	title      string   // the name in a sentence
+	title      string   // the family's name as messages print it
 	level      uint32   // the feature level from which such a wallet can be created
-	curve      string   // the curve of its algorithms, as error messages name it
+	curve      string   // the name of the key's elliptic curve, for error messages
 	algorithms []string // the algorithms that a wallet's key can have
 	coin       Asset    // the chain's own coin; rules can give it another symbol
 	exclusion  exclusion
-	fields     []ruleField // the fields that its ChainRules can have beside fees and limits
-	messages   bool        // it signs plain messages
-	delegates  bool        // it lends what staked coins yield: see Delegation
+	fields     []ruleField // the fields that ChainRules may set, in addition to fees and limits
+	messages   bool        // whether the wallet can sign plain messages
+	delegates  bool        // whether the wallet can lend the resources that its staked coins yield; see Delegation
 }
 
-// exclusion is what keeps a chain from executing two transactions that compete. SignTransfer.Consumes names it.
+// exclusion is the mechanism by which a chain executes at most one of two competing transactions. SignTransfer.Consumes lists the values,
+// such as a nonce, for which a given transaction competes.
 type exclusion uint8
 
 const (
-	byBytes  exclusion = iota // no exclusion: the chain only refuses to execute the same bytes twice
-	byNonce                   // they have the same nonce
-	byInputs                  // they share an input, so paying an input back to the wallet cancels a transaction
+	byBytes  exclusion = iota // there is no exclusion: the chain only refuses to execute the same bytes twice
+	byNonce                   // two transactions compete if they have the same nonce
+	byInputs                  // they compete if they share an input, so paying an input back to the wallet cancels a transaction
 )
 
-// ruleField is a field of ChainRules that only some families have, by its name in a rules file.
+// ruleField identifies a field of ChainRules that only some families support. Its value is the field's name in a rules file.
 type ruleField string
 
 const (
-	fieldChainID     ruleField = "chain_id" // required where it applies
+	fieldChainID     ruleField = "chain_id" // a family that has this field also requires it
 	fieldTokens      ruleField = "tokens"
 	fieldCalls       ruleField = "calls"
 	fieldTypedData   ruleField = "typed_data"
@@ -91,10 +93,11 @@ func Families(level uint32) (all []Family) {
 	return all
 }
 
-// Level is the feature level that introduced the family; 0 if it is unknown.
+// Level returns the feature level that introduced the family, or 0 if the family is unknown.
 func (f Family) Level() uint32 { return f.row().level }
 
-// Replaces reports whether a transaction can replace another one, by a nonce or an input. Otherwise the chain can execute both.
+// Replaces reports whether, on this family's chains, a transaction can replace an earlier transaction by reusing its nonce or one of its
+// inputs. If not, the chain can execute both transactions.
 func (f Family) Replaces() bool { return f.row().exclusion != byBytes }
 
 // row returns the family's entry in families. For an unknown family it returns an empty entry, which allows nothing.
@@ -107,20 +110,22 @@ func (f Family) row() *family {
 	return &family{name: f}
 }
 
-// rowForChain returns the row that applies to a chain id in a wallet of the family.
+// rowForChain returns the row of the table families that applies when a wallet of family f uses the given chain id.
 func (f Family) rowForChain(id uint64) *family {
 	if row := f.row(); row.level > walletLevel {
 		return row
 	}
-	// Feature level 2 tells its two families apart by the chain id alone, and replay depends on that. For example, a plain message of an
-	// Ethereum wallet has no chain id, so the terms in its stored request for approval name Bitcoin's coin.
+	// Feature level 2 has only Bitcoin and Ethereum, and tells them apart by the chain id alone. The replay of stored entries depends on
+	// that behaviour. For example, a plain message of an Ethereum wallet has no chain id, so a stored request to approve the message names
+	// Bitcoin's coin in its terms.
 	if id == 0 {
 		return Bitcoin.row()
 	}
 	return Ethereum.row()
 }
 
-// nameInTerms returns the family as Terms record it. That is empty for the families of feature level 2: see Family.rowForChain.
+// nameInTerms returns the value to store in Terms.Family. The value is empty for the families of feature level 2, which are told apart by
+// their chain id: see Family.rowForChain.
 func (f *family) nameInTerms() Family {
 	if f.level > walletLevel {
 		return f.name
@@ -128,7 +133,7 @@ func (f *family) nameInTerms() Family {
 	return ""
 }
 
-// chainName names a chain of the family in a sentence.
+// chainName returns the name by which messages refer to the chain with the given id, such as "chain 1" or "bitcoin".
 func (f Family) chainName(id uint64) string {
 	if id == 0 {
 		return string(f.rowForChain(id).name)
@@ -138,13 +143,14 @@ func (f Family) chainName(id uint64) string {
 
 func (f *family) has(field ruleField) bool { return slices.Contains(f.fields, field) }
 
-// checkFields refuses rules that set a field which the family does not have, or lack a field which it requires.
+// checkFields refuses a chain's rules if they set a field that the family does not support, or omit a field that the family requires.
 func (f *family) checkFields(c *ChainRules) error {
 	for field, given := range map[ruleField]bool{
 		fieldChainID: c.ChainID != 0, fieldTokens: len(c.Tokens) > 0, fieldCalls: len(c.Calls) > 0, fieldTypedData: len(c.TypedData) > 0,
 		fieldSafes: len(c.Safes) > 0, fieldMaxCalldata: c.MaxCalldata != 0, fieldDataPerByte: c.Fees.DataPerByte != "",
 	} {
-		if given && !f.has(field) { // the refusal is the same for every field, so the map's order does not matter
+		// Every unsupported field gets the same refusal, so the map's random order cannot make replicas disagree.
+		if given && !f.has(field) {
 			only := enumerate(append([]ruleField{"fees", "limits"}, f.fields...), "and")
 			if !f.has(fieldChainID) {
 				only += ", and no chain_id"
@@ -171,7 +177,8 @@ func (f *family) whyNoBatches() string {
 	return "calls no batch contracts"
 }
 
-// checkKind refuses a transfer that the family's chain does not have.
+// checkKind refuses a kind of transfer that does not exist on the family's chains, such as a cancellation on a chain that cannot replace
+// transactions.
 func (f *family) checkKind(t *Transfer) error {
 	if t.Kind == KindCancellation && f.exclusion == byBytes || t.Kind.delegates() && !f.delegates {
 		return invalid("a %s wallet has no transactions of the kind %s", f.title, t.Kind)
@@ -179,7 +186,7 @@ func (f *family) checkKind(t *Transfer) error {
 	return nil
 }
 
-// enumerate writes "a, b and c", with any conjunction.
+// enumerate joins items into a list such as "a, b and c". The given conjunction comes before the last item.
 func enumerate[S ~string](items []S, conjunction string) string {
 	var b strings.Builder
 	for i, item := range items {
@@ -195,13 +202,14 @@ func enumerate[S ~string](items []S, conjunction string) string {
 	return b.String()
 }
 
-// chainView is the rules of one chain, with the row that says what their amounts mean.
+// chainView combines a wallet's rules for one chain with the properties of the chain's family. The family supplies the coin and its
+// decimals, which are needed to interpret the amounts in the rules.
 type chainView struct {
 	*ChainRules
 	family *family
 }
 
-// view returns the rules of a chain in a wallet of the family; the zero value for nil.
+// view combines a chain's rules with the properties of the family. It returns the zero value if c is nil.
 func (f Family) view(c *ChainRules) chainView {
 	if c == nil {
 		return chainView{}
@@ -209,7 +217,7 @@ func (f Family) view(c *ChainRules) chainView {
 	return chainView{c, f.rowForChain(c.ChainID)}
 }
 
-// coin is the chain's own asset.
+// coin returns the chain's native coin, such as ETH. The rules may override its symbol.
 func (c chainView) coin() Asset {
 	return Asset{Symbol: cmp.Or(c.Native, c.family.coin.Symbol), Decimals: c.family.coin.Decimals}
 }

@@ -8,18 +8,20 @@ import (
 	"strings"
 )
 
-// KindConsolidation is in a wallet's history only. It is a cancellation that replaces nothing, and so only moves coins to change.
+// KindConsolidation marks a transaction that only moves the wallet's coins to its change addresses. It appears only in a wallet's history,
+// where it is recorded for a cancellation that replaces no earlier transaction.
 const KindConsolidation TransferKind = "consolidation"
 
 const (
-	// coinsEvent is the To of an event that lists coins which do not fit into their transaction's own event. That event follows it.
+	// coinsEvent is the value of Event.To in an overflow event. If a transaction's inputs and change do not fit into the event that records
+	// the transaction, they are listed in overflow events just before that event.
 	coinsEvent = "coins"
-	// MaxCoinsEvents is enough events to list the most inputs and change that one transaction can have.
+	// MaxCoinsEvents is the number of overflow events that suffices to list the inputs and change of the largest transaction allowed.
 	MaxCoinsEvents = 8
 )
 
-// Coins are what a transaction with inputs takes from the wallet, and what it pays back as change. A fee bump can change both, so they
-// are no part of the Transfer.
+// Coins lists the inputs that a transaction takes from the wallet, and the change that it pays back. Coins are not part of the Transfer,
+// because signing the same transfer again with a higher fee can alter both lists.
 type Coins struct {
 	Inputs []Coin `cbor:"1,keyasint,omitempty"`
 	Change []Coin `cbor:"2,keyasint,omitempty"`
@@ -27,9 +29,11 @@ type Coins struct {
 
 // Coin is an amount of the chain's own coin at one of the wallet's addresses.
 type Coin struct {
-	Name   string   `cbor:"1,keyasint,omitempty"` // for an input, its entry in Consumes; for change, its address
-	Amount Units    `cbor:"2,keyasint,omitempty"`
-	Path   []uint32 `cbor:"3,keyasint,omitempty"` // in an HD wallet: the branch and the index
+	// Name identifies the coin. For an input, it is the input's entry in SignTransfer.Consumes. For change, it is the address.
+	Name   string `cbor:"1,keyasint,omitempty"`
+	Amount Units  `cbor:"2,keyasint,omitempty"`
+	// Path is set only in an HD wallet. It holds the branch and the index from which the coin's address is derived.
+	Path []uint32 `cbor:"3,keyasint,omitempty"`
 }
 
 func (c Coins) malformed() bool {
@@ -39,7 +43,8 @@ func (c Coins) malformed() bool {
 	return max(len(c.Inputs), len(c.Change)) > maxInputs || slices.ContainsFunc(c.Inputs, bad) || slices.ContainsFunc(c.Change, bad)
 }
 
-// checkChange refuses change to an address beyond ChangeAddresses, because the wallet's own software would not find it there.
+// checkChange refuses a transaction whose change goes to an address outside the range that WalletRules.ChangeAddresses allows. The software
+// that tracks the wallet's funds would not find the change there.
 func (d *decision) checkChange() error {
 	for _, c := range d.Coins.Change {
 		if n := d.wallet.Rules.ChangeAddresses; n > 0 && len(c.Path) > 0 && c.Path[1] >= n {
@@ -56,8 +61,8 @@ func (c Coin) path() string {
 	return formatUint(uint64(c.Path[0])) + "/" + formatUint(uint64(c.Path[1]))
 }
 
-// WalletSubject returns the subject of the events that record a wallet's signatures. It differs from the key's
-// subject, so that these many events do not bury the key's own history.
+// WalletSubject returns the Event.Subject under which a wallet's signatures are recorded. The wallet's key has a different subject, so that
+// the many signature events do not bury the key's own history.
 func WalletSubject(name KeyName) string { return "wallet/" + string(name) }
 
 // record writes the transaction to the lifecycle log.
@@ -79,7 +84,8 @@ func (d *decision) record(x *execution) {
 	x.emit(e)
 }
 
-// coinFields returns an event field for each input and each change output. Each field begins with a space.
+// coinFields formats the transaction's inputs and change outputs for an event's detail, as one field for each coin. Each field begins with
+// a space.
 func (d *decision) coinFields() (all []string) {
 	add := func(name string, coins []Coin) {
 		for _, c := range coins {
@@ -91,7 +97,8 @@ func (d *decision) coinFields() (all []string) {
 	return all
 }
 
-// kind returns the transfer's kind as the history records it.
+// kind returns the kind of transfer to record in the wallet's history. A cancellation that has inputs but replaces no other transfer is
+// recorded as a consolidation.
 func (d *decision) kind() TransferKind {
 	other := func(g signing) bool { return g.Transfer != d.signing.Transfer }
 	if d.Transfer.Kind == KindCancellation && len(d.Coins.Inputs) > 0 && !slices.ContainsFunc(d.before.Signings, other) {
@@ -100,8 +107,8 @@ func (d *decision) kind() TransferKind {
 	return d.Transfer.Kind
 }
 
-// detail describes the transaction for the lifecycle log, without its coins. Amounts are in the units of the rules
-// at that time. ReadSigned parses this text.
+// detail describes the transaction for the lifecycle log, without its inputs and change. Amounts use the symbols and decimals that the
+// wallet's rules define at the time of signing. ReadSigned parses this text.
 func (d *decision) detail() string {
 	t := &d.Transfer
 	fields := []string{"kind=" + string(d.kind()), "id=" + d.ID}
@@ -127,7 +134,9 @@ func (d *decision) detail() string {
 	if n := len(d.before.Signings); n > 0 {
 		replaces = d.before.Signings[n-1].ID
 	}
-	if replaces != d.ID || !level3 { // the same transaction can be signed again with another withdrawal id
+	// The same transaction can be signed again with another withdrawal id. From WayOutLevel on, the event then does not say that the
+	// transaction replaces itself.
+	if replaces != d.ID || !level3 {
 		add("replaces", replaces)
 	}
 	if d.signing.Approval != nil || d.rescue != nil {
@@ -156,7 +165,8 @@ func (d *decision) detail() string {
 			name = "allow"
 		}
 		add(name, string(decimalOf(p.Amount.Int(), a.Decimals))+","+a.Symbol+","+p.To)
-		if p.Own && level3 { // so that a restore counts it against the right limit
+		// The event marks a payment to the wallet's own addresses, so that a restore counts the payment against the right limit.
+		if p.Own && level3 {
 			add("own", "true")
 		}
 		add("for", p.Withdrawal)
@@ -174,8 +184,8 @@ type SignedTransaction struct {
 	Inputs, Change                                                         []SignedCoin
 
 	Memo       string
-	References []string       // recorded from FinishedLevel
-	Delegation *SignedPayment // its amount is what is staked
+	References []string       // recorded only from feature level FinishedLevel on
+	Delegation *SignedPayment // its Amount is the number of staked coins
 	Validity   Validity
 }
 
@@ -188,7 +198,7 @@ type SignedPayment struct {
 // SignedCoin is a Coin in a wallet's history.
 type SignedCoin struct{ Amount, Path, Name string }
 
-// ReadSigned parses an event whose subject is a WalletSubject.
+// ReadSigned parses an event that records a wallet's signature. Such an event has the subject that WalletSubject returns.
 func ReadSigned(e Event) SignedTransaction {
 	t, fields := SignedTransaction{}, map[string]string{}
 	for _, field := range e.walletFields() {
@@ -211,17 +221,18 @@ func ReadSigned(e Event) SignedTransaction {
 		}
 		fields[name] = value
 	}
-	t.ChainID, _ = strconv.ParseUint(cmp.Or(fields["chain"], "0"), 10, 64) // detail wrote it
+	t.ChainID, _ = strconv.ParseUint(cmp.Or(fields["chain"], "0"), 10, 64) // this cannot fail, because decision.detail wrote the number
 	t.Kind, t.ID, t.From, t.Nonce, t.MaxFee = TransferKind(fields["kind"]), fields["id"], fields["from"], fields["nonce"], fields["max_fee"]
 	t.Contract, t.Method, t.Withdrawal, t.Replaces = fields["contract"], fields["method"], fields["withdrawal"], fields["replaces"]
-	memo, _ := hex.DecodeString(fields["memo"]) // detail wrote it
+	memo, _ := hex.DecodeString(fields["memo"]) // this cannot fail, because decision.detail wrote the hex string
 	t.Approved, t.Owner, t.Memo = fields["approved"] != "", fields["owner"], string(memo)
 	t.Validity = readValidity(fields)
 	return t
 }
 
-// WithCoins returns one event for each transaction among a wallet's events, with the preceding coin events merged
-// into its detail. rest has the trailing coin events whose transaction is not among the events.
+// WithCoins reduces a wallet's events to one event for each transaction. A large transaction lists its coins in overflow events that
+// precede its own event, and WithCoins appends those lists to the transaction's detail. If events ends with overflow events whose
+// transaction is missing, they are returned in rest.
 func WithCoins(events []Event) (all, rest []Event) {
 	for _, e := range events {
 		if e.To == coinsEvent {

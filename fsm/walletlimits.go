@@ -7,17 +7,19 @@ import (
 	"slices"
 )
 
-// part is a running total within a limit's total: of the payments that needed no approvers, of one client, or of
-// one destination. The state derives a part only if the limit sets the matching field.
+// part is a subtotal of what was spent under a limit, with its own cap. A subtotal counts the payments that needed no approvers, the
+// payments of one client, or the payments to one destination. The state keeps a subtotal only if the Limit sets the matching field:
+// WithoutApproval, PerClient or PerDestination.
 type part struct {
-	suffix  string // appended to the id of the limit's total
+	suffix  string // the subtotal's id is the id of the limit's total followed by this suffix
 	cap     Decimal
-	words   string // the text that follows an amount in a message
-	soft    bool   // above the cap, approvers must agree; otherwise the transfer is refused
-	routine bool   // see Assessment
+	words   string // describes the subtotal after an amount in a message, such as "without approvers"
+	soft    bool   // if true, exceeding the cap needs approvers; if false, it gets the transfer refused
+	routine bool   // exceeding the cap is no sign of misuse; see Assessment.Routine
 }
 
-// parts lists the partial totals that a signing's payment adds to, beside the limit's own total.
+// parts lists the subtotals of the limit that the payment p counts against, in addition to the limit's own total. g is the signed transfer
+// that contains the payment.
 func (l *Limit) parts(g *signing, p Payment) (all []part) {
 	if l.WithoutApproval != "" && !g.approved() {
 		all = append(all, part{suffix: " unapproved", cap: l.WithoutApproval, words: "without approvers", soft: true})
@@ -31,7 +33,7 @@ func (l *Limit) parts(g *signing, p Payment) (all []part) {
 	return all
 }
 
-// sameParts reports whether two limits have the same running totals.
+// sameParts reports whether two limits keep the same kinds of subtotal: without approval, for each client and for each destination.
 func (l *Limit) sameParts(o *Limit) bool {
 	has := func(l *Limit) [3]bool {
 		return [3]bool{l.WithoutApproval != "", l.PerClient != "", l.PerDestination != ""}
@@ -42,14 +44,17 @@ func (l *Limit) sameParts(o *Limit) bool {
 // approved reports whether the wallet's approvers have agreed to the transfer.
 func (g *signing) approved() bool { return g.Approval != nil && g.Approval.Wallet }
 
-// tally compares a transaction with the limits that it touches.
+// tally holds the intermediate results while a transaction is checked against the limits that apply to it.
 type tally struct {
 	*decision
-	own, was, next                       map[string]*big.Int // charges of the transaction, and of its spend before and after it
+	// These maps hold amounts by the id of a running total. own is what the transaction alone would add. was and next are what its spend
+	// (the set of transactions that replace each other) counts before and after the transaction joins it.
+	own, was, next                       map[string]*big.Int
 	forbidden, exhausted, routineRefusal error
 }
 
-// checkLimits checks the payments and the fee. It reports what the rules never allow in preference to a limit that is only used up for now.
+// checkLimits checks the transaction's payments and fee against the wallet's limits. If there are several reasons to refuse, it prefers a
+// reason that is permanent under these rules to a limit that is only used up for now.
 func (d *decision) checkLimits() error {
 	if d.Transfer.Kind == KindMessage {
 		return nil
@@ -74,7 +79,7 @@ func (d *decision) checkLimits() error {
 	return cmp.Or(t.forbidden, t.exhausted, t.routineRefusal)
 }
 
-// total is a running total as it would be after the transaction.
+// total returns the value that the running total with the given id would have after the transaction.
 func (t *tally) total(id string) *big.Int {
 	n := new(big.Int).Add(t.state.windows.total(id), cmp.Or(t.next[id], new(big.Int)))
 	return n.Sub(n, cmp.Or(t.was[id], new(big.Int)))
@@ -90,7 +95,8 @@ func (t *tally) check(l *Limit, id, what string) {
 	}
 	if l.PerPeriod.exceededBy(total, a.Decimals) {
 		refusal := t.overBudget(id, a, l.PerPeriod, what)
-		t.exhausted = cmp.Or(t.exhausted, t.refuseUnlessWayOut("the period's limit on fees", refusal)) // a way out touches no other limit
+		// A cancellation or revocation pays only a fee, so the limit on fees is the only limit that it can exceed here.
+		t.exhausted = cmp.Or(t.exhausted, t.refuseUnlessWayOut("the period's limit on fees", refusal))
 	}
 	switch {
 	case t.alreadyAllowedUnapproved():
@@ -130,21 +136,24 @@ func (t *tally) overBudget(id string, a Asset, limit Decimal, what string) error
 	return err
 }
 
-// alreadyAllowedUnapproved reports whether these rules have already allowed the transfer without the wallet's approvers. A
-// fee bump then needs no approval either, whatever was spent since.
+// alreadyAllowedUnapproved reports whether the wallet's current rules have already allowed this transfer without the wallet's approvers.
+// Signing the transfer again with a higher fee then needs no approval either, however much the wallet has spent since.
 func (d *decision) alreadyAllowedUnapproved() bool {
-	counted := d.known != nil && len(d.known.Payments) == len(d.payments) // not if it was taken for a cancellation
+	// The earlier payments were not counted if the earlier transaction was treated as a cancellation.
+	counted := d.known != nil && len(d.known.Payments) == len(d.payments)
 	return counted && d.known.Rules == d.wallet.Revision && !d.known.approved()
 }
 
-// touchedLimits lists the limits that the payments count against.
+// touchedLimits lists the limits that the transaction's payments count against. It refuses a payment that no limit allows.
 func (d *decision) touchedLimits() (all []*Limit, _ error) {
 	for _, p := range d.payments {
 		a, listed := d.chain.asset(p.Token)
 		l := d.chain.limitOf(p)
 		_, open := d.findAllowance(d.state, p)
 		switch {
-		case p.revokes() && (listed || open): // on any other contract, the same bytes may approve NFT number 0
+		case p.revokes() && (listed || open):
+			// Revoking an allowance needs no limit, provided that the token is listed in the rules or the allowance is on record. On any
+			// other contract, the same bytes may instead approve the transfer of NFT number 0.
 		case !listed:
 			return nil, d.forbid("tokens does not list %s on %s", p.Token, d.chainName())
 		case l == nil && p.Own:
@@ -163,13 +172,14 @@ func (d *decision) touchedLimits() (all []*Limit, _ error) {
 	return all, nil
 }
 
-// mayBeOwn reports whether a limit would allow a payment of the asset if the caller had named the recipient's path.
+// mayBeOwn reports whether a refused payment of the asset might be allowed as a payment to the wallet's own addresses. For that, the caller
+// would have to give the recipient's derivation path.
 func (d *decision) mayBeOwn(a Asset) bool {
 	return d.level >= WayOutLevel && d.wallet.Account.HD() && d.chain.family.exclusion != byInputs && d.chain.limit(a.Symbol, ToOwn) != nil
 }
 
-// countedPayments returns the payments that count against limits. It leaves out allowances for the chain's batch
-// contracts, because such a contract uses an allowance only in a batch, and the batch's payments count.
+// countedPayments returns the transfer's payments that count against limits. It leaves out an allowance that is granted to one of the batch
+// contracts in the rules. Such a contract uses its allowance only to pay a batch, and the payments of that batch are counted instead.
 func (c chainView) countedPayments(t *Transfer) []Payment {
 	if len(c.Batches) == 0 || t.Kind != KindTransfer || t.BySafe {
 		return t.Payments
@@ -180,7 +190,7 @@ func (c chainView) countedPayments(t *Transfer) []Payment {
 	})
 }
 
-// describeDestinations names a limit's destinations in a sentence.
+// describeDestinations returns a short description of a limit's destinations, for use in messages.
 func (l *Limit) describeDestinations() string {
 	switch {
 	case l.To[0] == ToAny:
@@ -193,17 +203,19 @@ func (l *Limit) describeDestinations() string {
 	return l.To[0]
 }
 
-// LimitUse is how much of a limit is spent inside the window.
+// LimitUse says how much of a limit the wallet has spent during its sliding period.
 type LimitUse struct {
 	ChainID uint64
 	Asset   string
 	To      []string // nil for the limit on fees
 	Spent   Decimal
-	// PerPeriod and Remaining are empty if the limit has no cap, and WithoutApproval if no total needs approvers.
+	// PerPeriod is the cap for the period, and Remaining is what is left of it. Both are empty if the limit has no such cap.
+	// WithoutApproval is what can still be spent before approvers must agree. It is empty if the limit sets no such threshold.
 	PerPeriod, Remaining, WithoutApproval Decimal
 }
 
-// limitUse describes the limit l, whose running total has the given id. If l is nil, it describes the limit on fees.
+// limitUse reports how much of the limit l is spent. id identifies the limit's running total, which the function total looks up. If l is
+// nil, limitUse reports on the limit on fees.
 func (c chainView) limitUse(l *Limit, id string, total func(id string) *big.Int) LimitUse {
 	if l == nil {
 		l = &Limit{Asset: c.coin().Symbol, PerPeriod: c.Fees.PerPeriod}
@@ -222,7 +234,8 @@ func (c chainView) limitUse(l *Limit, id string, total func(id string) *big.Int)
 	}
 }
 
-// Uses lists a wallet's limits, including the limits on fees, in the order of its rules and at the state's time.
+// Uses reports how much of each of a wallet's limits is spent at the state's current time. The result includes the limits on fees, and is
+// in the order of the wallet's rules.
 func (ws Wallets) Uses(w *Wallet) (all []LimitUse) {
 	for i := range w.Rules.Chains {
 		c := w.Account.Chain.view(&w.Rules.Chains[i])

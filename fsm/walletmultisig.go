@@ -1,18 +1,21 @@
 package fsm
 
-// descriptorFixed is appended to the detail of the event in which a wallet gets its descriptor. The wallet's first address follows it.
+// descriptorFixed is appended to an event's detail when the event gives a multisig wallet its descriptor. The wallet's first address is
+// appended after this text.
 const descriptorFixed = " descriptor=fixed address="
 
-// AwaitsDescriptor reports whether the wallet is a multisig signer that does not know the other signers yet. It then has no address.
+// AwaitsDescriptor reports whether the wallet is a multisig wallet whose rules do not yet have the descriptor, which lists all signers'
+// keys. Until then, the wallet has no address.
 func (w *Wallet) AwaitsDescriptor() bool { return w.Account.Multisig && w.Rules.Descriptor == "" }
 
-// WhyIncomplete returns the advice for a wallet that AwaitsDescriptor.
+// WhyIncomplete returns a message that tells the user how to complete a multisig wallet that has no descriptor yet.
 func (w *Wallet) WhyIncomplete() string {
 	return "wallet " + string(w.Key) + " has no addresses and signs nothing until its rules have the descriptor with all signers' keys: " +
 		"print its own key with conclave wallet address --xpub, and add the descriptor with conclave wallet set-rules"
 }
 
-// hasExpectedAddress reports whether a new wallet has a valid first address, or has no address if it still awaits its descriptor.
+// hasExpectedAddress reports whether a new wallet has a valid first address. A multisig wallet that has no descriptor yet must instead have
+// no address.
 func (n *NewWallet) hasExpectedAddress() bool {
 	if n.Account.Multisig && n.Rules.Descriptor == "" {
 		return n.Account.Address == ""
@@ -20,7 +23,8 @@ func (n *NewWallet) hasExpectedAddress() bool {
 	return isAddress(n.Account.Address)
 }
 
-// checkDescriptor refuses to change a wallet's signers, because its funds would stay at addresses that it no longer recognises.
+// checkDescriptor refuses to change a multisig wallet's descriptor once it is set. Other signers would give the wallet other addresses, and
+// its funds would stay at addresses that it no longer recognises.
 func (c SetWalletRules) checkDescriptor(was *Wallet) error {
 	switch {
 	case was.Rules.Descriptor != "" && c.Rules.Descriptor != was.Rules.Descriptor:
@@ -32,8 +36,9 @@ func (c SetWalletRules) checkDescriptor(was *Wallet) error {
 	return nil
 }
 
-// fixDescriptor completes a wallet whose rules have just got their descriptor, and returns the text for the event. The wallet
-// no longer counts as backed up: earlier backups have its key, but the key alone can neither find nor spend its funds.
+// fixDescriptor sets a multisig wallet's first address if this command gives the wallet its descriptor, and returns the text to append to
+// the event's detail. The wallet then no longer counts as backed up. Earlier backups have its key, but without the descriptor the key can
+// neither find nor spend the funds.
 func (c SetWalletRules) fixDescriptor(x *execution, was, next *Wallet) (detail string) {
 	if c.Rules.Descriptor == was.Rules.Descriptor {
 		return ""

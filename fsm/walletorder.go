@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// WhyLooser returns why the rules r are not provably at least as tight as was, or "" if they are. They are at least as tight if was allows
-// every sequence of transactions that r allows, and asks no more of approvers or of a second service for that sequence.
+// WhyLooser returns the reason why the new rules r may be looser than the old rules was, or "" if they are provably at least as tight. "At
+// least as tight" means two things for every sequence of transactions that the new rules allow. The old rules allow the sequence too, and
+// they demand no more approvals, or confirmations by a second service, than the new rules do.
 func (r *WalletRules) WhyLooser(was *WalletRules, f Family) string {
 	moreApprovers := was.Approvers.Count != 0 && r.Approvers.group() == was.Approvers.group() && r.Approvers.Count >= was.Approvers.Count
 	switch {
@@ -49,7 +50,8 @@ func (r *WalletRules) WhyLooser(was *WalletRules, f Family) string {
 	return ""
 }
 
-// countWithin is Decimal.atLeastAsStrictAs for counts, where zero means no limit.
+// countWithin reports whether the limit n is at least as strict as the limit other. Zero means no limit. Decimal.atLeastAsStrictAs does the
+// same for amounts.
 func countWithin(n, other uint32) bool { return other == 0 || n != 0 && n <= other }
 
 func (r *WalletRules) allowsMessage(text string) bool {
@@ -62,7 +64,8 @@ func (c chainView) whyLooser(was chainView) string {
 		return slices.Contains(was.CountedSafes, safe) && !slices.Contains(c.CountedSafes, safe)
 	}
 	switch {
-	case !subset(c.assets(), was.assets()): // also a symbol or decimals that change: approvers would misread amounts
+	// A changed symbol or number of decimals also counts as looser, because approvers would misread amounts.
+	case !subset(c.assets(), was.assets()):
 		return "an asset is new or changed"
 	case !c.Fees.PerTransaction.atLeastAsStrictAs(was.Fees.PerTransaction, decimals),
 		!c.Fees.PerPeriod.atLeastAsStrictAs(was.Fees.PerPeriod, decimals):
@@ -96,7 +99,8 @@ func callsWithin(rules, was []CallRule) bool {
 	})
 }
 
-// whyLimitsLooser compares the limits for each destination that either set names. ToAny stands for all the others.
+// whyLimitsLooser returns the reason why the chain's new limits may be looser than its old limits, or "". It compares the limits for every
+// destination that the old or the new rules name. The comparison for ToAny covers all addresses that are not named.
 func (c chainView) whyLimitsLooser(was chainView) string {
 	heirs := map[*Limit]*Limit{}
 	for _, named := range slices.Concat(c.Limits, was.Limits) {
@@ -128,7 +132,8 @@ func (l *Limit) within(was *Limit, decimals uint32) bool {
 		(len(was.AllowLists) == 0 || len(l.AllowLists) > 0 && subset(l.AllowLists, was.AllowLists))
 }
 
-// remainingDestination returns a destination of the earlier limit before that these rules still allow, or "" if there is none.
+// remainingDestination looks for a destination that an old limit covered and that the new rules c still allow. before is the old limit, and
+// was holds the old rules that contain it. The result is "" if there is no such destination.
 func (c *ChainRules) remainingDestination(before *Limit, was *ChainRules) string {
 	for _, l := range slices.Concat(c.Limits, []Limit{*before}) {
 		for _, to := range l.To {

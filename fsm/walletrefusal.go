@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// RefusalClass tells a program what to do about a transaction that a wallet has not signed. The values are part of the API. Nothing in
-// this file is used by Apply.
+// RefusalClass tells a client program what to do after a wallet has refused to sign a transaction. The values are part of the API. Apply
+// uses nothing in this file.
 type RefusalClass string
 
 // The classes of refusals.
@@ -16,15 +16,15 @@ const (
 	RefusedNever         RefusalClass = "never"          // the request or the rules must change
 )
 
-// classify reports a final refusal in preference to a temporary refusal. If a duplicate withdrawal were told to
-// wait, it would be signed once its id is forgotten.
+// classify sets the class of a refused transaction. If both a permanent and a temporary refusal apply, it reports the permanent refusal.
+// Otherwise a client could be told to retry a duplicate withdrawal, which would be signed once the wallet has forgotten its id.
 func (a *Assessment) classify() {
 	if a.decision.before == nil || a.Result.Code == CodeInvalid {
 		a.Refusal = RefusedNever
 		return
 	}
 	d := a.decision
-	d.prepare() // undoes what the first pass has narrowed
+	d.prepare() // resets d.consumes, which the first evaluation may have narrowed
 	final, reused := d.finalRefusal(), d.checkWalletWithdrawalReuse()
 	if d.duplicate != nil {
 		a.Duplicate = d.duplicate.ID
@@ -35,9 +35,12 @@ func (a *Assessment) classify() {
 	case d.duplicate != nil && final == nil:
 		other := d.forbid("withdrawal %s was signed already, with other payments: each withdrawal needs its own id", a.Duplicate)
 		a.Result, a.Refusal, a.Routine = refused(other, 0), RefusedNever, d.chain.family.exclusion == byBytes
-	case final == nil, d.duplicate == nil && d.state.Wallets().Held(d.wallet): // restored rules may be corrected before the release
+	// A wallet that is held after a restore gets a temporary refusal even if its rules forbid the transfer, because the restored rules may
+	// be corrected before the wallet is released.
+	case final == nil, d.duplicate == nil && d.state.Wallets().Held(d.wallet):
 		a.Refusal = RefusedLater
-	default: // the code stays, because programs recognise a stopped or suspended wallet by it
+	default:
+		// Only the message is replaced. The result keeps its code, by which programs recognise a stopped or suspended wallet.
 		a.Result.Message, a.Refusal = final.Error(), RefusedNever
 		if paused := cmp.Or(d.checkState(), d.checkNotStopped()); paused != nil {
 			a.Result.Message += "; also, " + paused.Error()
@@ -45,7 +48,8 @@ func (a *Assessment) classify() {
 	}
 }
 
-// finalRefusal is the refusal that would remain if the wallet were not paused and its window were empty; nil if there is none.
+// finalRefusal returns the refusal that waiting cannot cure, or nil if there is none. That refusal would remain even if the wallet were not
+// paused and had spent nothing in its current period.
 func (d *decision) finalRefusal() error {
 	rules := d.checkRules
 	if d.op == OpSignRescue {
@@ -58,7 +62,8 @@ func (d *decision) finalRefusal() error {
 	return err
 }
 
-// signingsOf returns the transfers inside the window that share the withdrawal's nonce, inputs or bytes.
+// signingsOf returns the transfers of the wallet's current period that compete with the transaction of withdrawal u, including that
+// transaction's own transfer. Transfers compete if they have the same nonce, inputs or bytes.
 func (s *State) signingsOf(u *withdrawal) []signing {
 	p, has := s.spends.Get((&spend{Wallet: u.Wallet, Index: u.Spend}).id())
 	if !has {
@@ -67,8 +72,9 @@ func (s *State) signingsOf(u *withdrawal) []signing {
 	return p.Signings
 }
 
-// repeatsPayments reports whether the transfer has the same payments that the withdrawal id was signed for, alone or in
-// any batch. An id can outlast the record of its payments, and the payments are then presumed to be the same.
+// repeatsPayments reports whether the transfer makes the same payments that were signed earlier under the withdrawal id u, whether alone or
+// as part of a batch. The wallet can remember an id for longer than it remembers the payments. In that case the payments are presumed to be
+// the same.
 func (d *decision) repeatsPayments(u *withdrawal) bool {
 	asked, recorded := paymentsFor(u.ID, d.chain.countedPayments(&d.Transfer)), false
 	for _, g := range d.state.signingsOf(u) {
@@ -80,8 +86,8 @@ func (d *decision) repeatsPayments(u *withdrawal) bool {
 	return !recorded
 }
 
-// paymentsFor returns the payment with the given withdrawal id, or all payments if none has that id. It clears
-// Withdrawal and Own, which depend on what the caller has said.
+// paymentsFor returns the payment with the given withdrawal id, or all payments if none has that id. It clears the fields Withdrawal and
+// Own so that results can be compared, because callers can describe the same payment with different values in them.
 func paymentsFor(id string, payments []Payment) (all []Payment) {
 	if i := slices.IndexFunc(payments, func(p Payment) bool { return p.Withdrawal == id }); i >= 0 {
 		payments = payments[i : i+1]
@@ -93,8 +99,8 @@ func paymentsFor(id string, payments []Payment) (all []Payment) {
 	return all
 }
 
-// LastTransactionOf reports whether a wallet remembers a withdrawal id, and returns the id of its latest transaction. Feature level 2 does
-// not record that id.
+// LastTransactionOf reports whether a wallet remembers a withdrawal id, and returns the id of the latest transaction that was signed for
+// the withdrawal. The transaction id is empty if it was signed at feature level 2, which does not record it.
 func (ws Wallets) LastTransactionOf(name KeyName, withdrawal string) (transaction string, remembered bool) {
 	u, remembered := ws.state.withdrawals.Get(walletRecordID(name, withdrawal))
 	if !remembered {
@@ -103,8 +109,9 @@ func (ws Wallets) LastTransactionOf(name KeyName, withdrawal string) (transactio
 	return u.Last, true
 }
 
-// CompetingTransaction returns the id of a transaction for another transfer that has the same nonce or shares an input, or
-// "" if the window has no such transaction. A cancellation competes on purpose, so it is not reported.
+// CompetingTransaction looks for an earlier transaction that makes a different transfer, but has the same nonce as the assessed transaction
+// or shares an input with it. It returns that transaction's id, or "" if the wallet's current period has none. It also returns "" if the
+// assessed transaction is a cancellation, which competes on purpose.
 func (a Assessment) CompetingTransaction() string {
 	d := &a.decision
 	if d.before == nil || d.Transfer.Kind == KindCancellation || d.Nonce == nil && d.chain.family.exclusion != byInputs {

@@ -11,48 +11,53 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
-// MaxRescue bounds how long one approval opens a rescue.
+// MaxRescue is the longest time for which one approval can keep a wallet's rescue open.
 const MaxRescue = 7 * day
 
-// RescuePlan is what approvers allow when they open a rescue: one identity signs transfers to the rescue address without asking again.
+// RescuePlan describes a rescue, which moves the funds of a compromised or deactivated wallet to its rescue address. Once approvers have
+// agreed to the plan, the identity By can have such transfers signed without further approval.
 type RescuePlan struct {
-	By        Who            `cbor:"1,keyasint,omitempty"`
-	To        string         `cbor:"2,keyasint,omitempty"` // the rules' rescue address, so that approvers see it
-	For       time.Duration  `cbor:"3,keyasint,omitempty"`
-	Addresses uint32         `cbor:"4,keyasint,omitempty"` // as in WalletRules, whose range it extends
+	By  Who           `cbor:"1,keyasint,omitempty"`
+	To  string        `cbor:"2,keyasint,omitempty"` // repeats WalletRules.Rescue, so that approvers see the address
+	For time.Duration `cbor:"3,keyasint,omitempty"`
+	// Addresses is the number of an HD wallet's address indexes that the rescue can use. It can exceed WalletRules.Addresses, and then
+	// extends the wallet's range.
+	Addresses uint32         `cbor:"4,keyasint,omitempty"`
 	Budgets   []RescueBudget `cbor:"5,keyasint,omitempty"`
 	Calls     []RescueCall   `cbor:"6,keyasint,omitempty"`
 }
 
-// RescueBudget is the total of fees and of top-ups of the wallet's own addresses on one chain, in its own coin.
+// RescueBudget limits what a rescue may spend on one chain for fees and for top-ups of the wallet's own addresses. Amount is the total for
+// both, in the chain's native coin.
 type RescueBudget struct {
 	ChainID uint64  `cbor:"1,keyasint,omitempty"`
 	Amount  Decimal `cbor:"2,keyasint,omitempty"`
 }
 
-// RescueCall withdraws from a contract. Any of the wallet's addresses can make it, with exactly this data and without a payment.
+// RescueCall is a contract call that a rescue allows, to withdraw funds from the contract. Any of the wallet's addresses can make the call.
+// The call must have exactly this data, and must carry no payment.
 type RescueCall struct {
 	ChainID  uint64 `cbor:"1,keyasint,omitempty"`
 	Contract string `cbor:"2,keyasint,omitempty"`
 	Data     []byte `cbor:"3,keyasint,omitempty"`
 }
 
-// OpenRescue is an approved plan, and what it has spent.
+// OpenRescue is a wallet's rescue in progress. It holds the approved plan and what has been spent under that plan.
 type OpenRescue struct {
 	Plan   RescuePlan `cbor:"1,keyasint,omitzero"`
-	Opened uint64     `cbor:"2,keyasint,omitempty"` // index
+	Opened uint64     `cbor:"2,keyasint,omitempty"` // the log index at which the rescue was opened
 	Until  Time       `cbor:"3,keyasint,omitempty"`
-	Spent  []Units    `cbor:"4,keyasint,omitempty"` // of each of the plan's budgets
-	Signed uint32     `cbor:"5,keyasint,omitempty"` // transfers, without their fee bumps
+	Spent  []Units    `cbor:"4,keyasint,omitempty"` // the amount spent from each budget, in the order of Plan.Budgets
+	Signed uint32     `cbor:"5,keyasint,omitempty"` // the number of transfers signed; fee bumps do not count
 }
 
-// rescueCharge marks a signing that an open rescue has allowed.
+// rescueCharge records that a transfer was signed under an open rescue, and how much it took from the rescue's budget.
 type rescueCharge struct {
 	Opened uint64 `cbor:"1,keyasint,omitempty"`
-	Cost   Units  `cbor:"2,keyasint,omitempty"` // the highest of its transactions
+	Cost   Units  `cbor:"2,keyasint,omitempty"` // the highest cost among the transfer's transactions
 }
 
-// RescueAt is the rescue that is open at a time; nil if there is none.
+// RescueAt returns the wallet's rescue if it is open at the given time, and otherwise nil.
 func (w *Wallet) RescueAt(now Time) *OpenRescue {
 	if w.Rescue == nil || !now.Before(w.Rescue.Until) {
 		return nil
@@ -60,7 +65,8 @@ func (w *Wallet) RescueAt(now Time) *OpenRescue {
 	return w.Rescue
 }
 
-// Range returns the number of address indexes that a node must be able to derive. It grows only when Revision changes.
+// Range returns how many of an HD wallet's address indexes a node must be able to derive. A rescue can extend the range in the rules. The
+// result grows only when the wallet's Revision changes.
 func (w *Wallet) Range() uint32 {
 	if w.Rescue == nil {
 		return w.Rules.Addresses
@@ -68,7 +74,7 @@ func (w *Wallet) Range() uint32 {
 	return max(w.Rules.Addresses, w.Rescue.Plan.Addresses)
 }
 
-// RescueSpent is what the wallet's rescue has spent of its budget number i.
+// RescueSpent returns how much the wallet's rescue has spent from the budget Plan.Budgets[i].
 func (w *Wallet) RescueSpent(i int) Decimal {
 	return decimalOf(w.Rescue.Spent[i].Int(), w.chain(w.Rescue.Plan.Budgets[i].ChainID).coin().Decimals)
 }
@@ -83,10 +89,12 @@ type SetRescue struct {
 func (c SetRescue) key() KeyName { return c.Name }
 func (c SetRescue) urgent() bool { return c.Plan == nil }
 
-// basis returns the wallet's revision, so that an approval cannot reopen a rescue that was closed after the request.
+// basis ties a request for this command to the wallet's current revision. Closing a rescue changes the revision, so approving an older
+// request cannot reopen the rescue.
 func (c SetRescue) basis(s *State) any { return s.Wallets().Of(c.Name).Revision }
 
-// replay has nothing to do, because a new epoch holds the wallet, and its release closes the rescue.
+// replay does nothing, because a restore need not repeat this command. After a restore every wallet is held until its approvers release it,
+// and the release closes any rescue.
 func (c SetRescue) replay(*restore) Taken { return Taken{} }
 
 func (c SetRescue) apply(x *execution) error {
@@ -96,7 +104,8 @@ func (c SetRescue) apply(x *execution) error {
 		return err
 	}
 	next, event := *was, Event{Subject: keySubject(key.Name), SubjectID: string(key.ID), To: "closed", Reason: c.Reason}
-	next.Rescue, next.Revision = nil, x.index // so that no signature is returned under the earlier rescue
+	// The new revision keeps nodes from returning a signature that was made under the earlier rescue.
+	next.Rescue, next.Revision = nil, x.index
 	if x.asked = true; c.Plan == nil && was.RescueAt(s.now) == nil {
 		return refuse(CodeConflict, "wallet %s has no open rescue", c.Name)
 	}
@@ -175,7 +184,7 @@ func (p *RescuePlan) check(s *State, k *Key, w *Wallet) error {
 	return p.By.known(s)
 }
 
-// budgetIndex is the position of a chain's budget; -1 if it has none.
+// budgetIndex returns the index of the chain's budget in p.Budgets, or -1 if the chain has no budget.
 func (p *RescuePlan) budgetIndex(chain uint64) int {
 	return slices.IndexFunc(p.Budgets, func(b RescueBudget) bool { return b.ChainID == chain })
 }
@@ -187,8 +196,8 @@ func (r *OpenRescue) allowsCall(t *Transfer) bool {
 	})
 }
 
-// chargeOpenRescue charges a transaction that checkRescue has accepted to the open rescue, and returns "". If the open
-// rescue does not cover the transaction, it returns why the transaction needs its own approval.
+// chargeOpenRescue charges a transaction to the budget of the wallet's open rescue, and returns "". If the open rescue does not cover the
+// transaction, it returns the reason why the transaction needs an approval of its own. The transaction must have passed checkRescue.
 func (d *decision) chargeOpenRescue() (why string) {
 	r, t := d.wallet.RescueAt(d.state.now), &d.Transfer
 	i, cost := r.Plan.budgetIndex(t.ChainID), new(big.Int).Set(d.fee)
@@ -205,14 +214,17 @@ func (d *decision) chargeOpenRescue() (why string) {
 		_, listed := d.chain.asset(p.Token)
 		_, open := d.findAllowance(d.state, p)
 		switch {
-		case p.revokes() && (listed || open), !p.revokes() && p.To == r.Plan.To: // see touchedLimits
+		case p.revokes() && (listed || open), !p.revokes() && p.To == r.Plan.To:
+			// A revocation of an allowance and a payment to the rescue address cost the budget only the fee. touchedLimits explains why a
+			// revocation needs a listed token or a recorded allowance.
 		case p.Own && p.Token == "":
 			cost.Add(cost, p.Amount.Int())
 		default:
 			return "the open rescue covers neither tokens to the wallet's own addresses, nor allowances of unlisted tokens"
 		}
 	}
-	charged, transfers := new(big.Int), 0 // transactions that exclude each other count once
+	// Transactions that replace each other are charged only once, at the highest of their costs.
+	charged, transfers := new(big.Int), 0
 	for _, g := range d.before.Signings {
 		if g.Rescue != nil && g.Rescue.Opened == r.Opened {
 			if transfers++; g.Rescue.Cost.Int().Cmp(charged) > 0 {
@@ -230,7 +242,8 @@ func (d *decision) chargeOpenRescue() (why string) {
 	switch budget := r.Plan.Budgets[i].Amount; {
 	case budget.exceededBy(spent, d.chain.coin().Decimals):
 		return fmt.Sprintf("the open rescue has spent %s of its budget of %s, which does not cover this", d.wallet.RescueSpent(i), budget)
-	case d.known == nil && (transfers >= maxSignings || next.Signed > MaxSpends): // only its own, which no other client can fill
+	case d.known == nil && (transfers >= maxSignings || next.Signed > MaxSpends):
+		// Only the transfers of this rescue are counted, so that no other client can use up its capacity.
 		return "the open rescue has signed too many transfers"
 	}
 	next.Spent = slices.Clone(r.Spent)

@@ -12,55 +12,69 @@ import (
 
 // Limits and defaults of a wallet's rules.
 const (
-	// MinWalletPeriod and MaxWalletPeriod bound the sliding window. Every transaction inside it is in each node's memory.
+	// MinWalletPeriod and MaxWalletPeriod bound the sliding window over which a wallet's spending is added up. Each node keeps every
+	// transaction of that window in memory.
 	MinWalletPeriod = time.Second
 	MaxWalletPeriod = 366 * day
-	// DefaultCalldata bounds the data of a contract call if a chain's rules do not. MaxCalldata still fits into a request for approval.
+	// DefaultCalldata limits the bytes of data in a contract call if a chain's rules set no limit. MaxCalldata is the highest limit that
+	// rules can set. A call of that size still fits into a request for approval.
 	DefaultCalldata = 4 << 10
 	MaxCalldata     = 16 << 10
-	// MaxAddresses is the number of unhardened indexes in BIP-32, and so the widest range of an HD wallet.
+	// MaxAddresses is the most address indexes that an HD wallet can use. It is the number of unhardened indexes in BIP-32.
 	MaxAddresses = 1 << 31
 
-	maxRules       = 30 << 10 // bytes when encoded, some 600 addresses: they must fit into a request for approval
-	maxDestination = 200      // bytes of an address
+	// maxRules limits the encoded size of a wallet's rules in bytes, because the rules must fit into a request for approval. It is enough
+	// for about 600 addresses.
+	maxRules       = 30 << 10
+	maxDestination = 200 // the longest address, in bytes
 	maxSymbol      = 16
 )
 
 // The groups of destinations that a Limit can name in place of addresses.
 const (
-	ToAny = "any" // every address that no other limit of the asset lists
+	ToAny = "any" // every address that is not listed in another limit for the same asset
 	ToOwn = "own" // the wallet's own addresses
 )
 
-// WalletRules say what a wallet signs. What they do not allow is refused. Replicas compare addresses as text and never parse them, so
-// the proposer gives each address in its one canonical spelling.
+// WalletRules say what a wallet may sign. Anything that they do not allow is refused. Replicas compare addresses as text and never parse
+// them, so the node that proposes the rules must write each address in its canonical spelling.
 type WalletRules struct {
 	Period    time.Duration `cbor:"1,keyasint,omitempty"`
 	Approvers Approvers     `cbor:"2,keyasint,omitzero"`
-	Rescue    string        `cbor:"3,keyasint,omitempty"` // the address that a compromised or deactivated wallet can still pay
-	Addresses uint32        `cbor:"4,keyasint,omitempty"` // an HD wallet uses the indexes below it; 0 for a single key
-	Chains    []ChainRules  `cbor:"5,keyasint,omitempty"`
-	Messages  []string      `cbor:"6,keyasint,omitempty"` // the beginnings of plain messages that may be signed
+	// Rescue is the address to which the wallet can still pay after it has been compromised or deactivated.
+	Rescue string `cbor:"3,keyasint,omitempty"`
+	// Addresses is the number of address indexes that an HD wallet uses, starting at index 0. It is 0 for a wallet with a single key.
+	Addresses uint32       `cbor:"4,keyasint,omitempty"`
+	Chains    []ChainRules `cbor:"5,keyasint,omitempty"`
+	// Messages lists prefixes. The wallet signs a plain message only if the message starts with one of them.
+	Messages []string `cbor:"6,keyasint,omitempty"`
 
-	DenyLists         []string `cbor:"7,keyasint,omitempty" level:"3"` // names of address lists
-	StopAfterRefusals uint32   `cbor:"8,keyasint,omitempty" level:"3"` // within one period; 0: never. See CountRefusal
-	ChangeAddresses   uint32   `cbor:"9,keyasint,omitempty" level:"3"` // change goes to the indexes below it; 0: to all of Addresses
+	// DenyLists names the address lists whose addresses the wallet must not pay, call or grant an allowance.
+	DenyLists []string `cbor:"7,keyasint,omitempty" level:"3"`
+	// StopAfterRefusals stops the wallet once its rules have refused this many requests within one period. If it is 0, refusals never stop
+	// the wallet. See CountRefusal.
+	StopAfterRefusals uint32 `cbor:"8,keyasint,omitempty" level:"3"`
+	// ChangeAddresses restricts change to the address indexes below this number. If it is 0, change can go to every index that the wallet
+	// uses.
+	ChangeAddresses uint32 `cbor:"9,keyasint,omitempty" level:"3"`
 
-	// Descriptor has the keys and the threshold of a multisig wallet. It is set once, and only vault/wallet parses it.
+	// Descriptor holds the signers' public keys and the threshold of a multisig wallet. It can be set only once. Only the package
+	// vault/wallet parses it.
 	Descriptor string `cbor:"100,keyasint,omitempty" level:"3"`
 }
 
-// Approvers of a wallet. The zero value is as many custodians as their threshold.
+// Approvers says who approves a wallet's requests, and how many of them must agree. The zero value means the custodians, and requires as
+// many of them as their threshold.
 type Approvers struct {
-	Group string `cbor:"1,keyasint,omitempty"` // empty: the custodians
+	Group string `cbor:"1,keyasint,omitempty"` // the approvers' group; empty means the custodians
 	Count uint32 `cbor:"2,keyasint,omitempty"`
 
-	Passkeys uint32 `cbor:"3,keyasint,omitempty" level:"3"` // see Approval.Passkeys
+	Passkeys uint32 `cbor:"3,keyasint,omitempty" level:"3"` // how many approvals may come from passkeys; see Approval.Passkeys
 }
 
 // ChainRules are the rules for one chain.
 type ChainRules struct {
-	ChainID     uint64     `cbor:"1,keyasint,omitempty"` // 0 in a family without chain ids
+	ChainID     uint64     `cbor:"1,keyasint,omitempty"` // 0 if the wallet's family has no chain ids, as with Bitcoin
 	Native      string     `cbor:"2,keyasint,omitempty"` // the symbol of the chain's own coin
 	Fees        FeeRules   `cbor:"3,keyasint,omitzero"`
 	Tokens      []Asset    `cbor:"4,keyasint,omitempty"`
@@ -68,60 +82,71 @@ type ChainRules struct {
 	Calls       []CallRule `cbor:"6,keyasint,omitempty"`
 	TypedData   []CallRule `cbor:"7,keyasint,omitempty"`
 	Safes       []string   `cbor:"8,keyasint,omitempty"`
-	MaxCalldata uint32     `cbor:"9,keyasint,omitempty"` // bytes; 0: DefaultCalldata
+	MaxCalldata uint32     `cbor:"9,keyasint,omitempty"` // the most bytes of data in a contract call; 0 means DefaultCalldata
 
-	Batches []string `cbor:"10,keyasint,omitempty" level:"3"` // contracts whose batch calls are decoded into payments
+	// Batches lists contracts that pay many recipients in one call. Such a call is decoded into its payments.
+	Batches []string `cbor:"10,keyasint,omitempty" level:"3"`
 
-	CountedSafes []string `cbor:"100,keyasint,omitempty" level:"3"` // Safes whose payments count like the wallet's own: see Transfer.BySafe
+	// CountedSafes lists the Safe contracts whose payments count against the limits as if the wallet had made them. See Transfer.BySafe.
+	CountedSafes []string `cbor:"100,keyasint,omitempty" level:"3"`
 }
 
 // FeeRules limit fees, in the chain's own coin.
 type FeeRules struct {
 	PerTransaction Decimal `cbor:"1,keyasint,omitempty"`
 	PerPeriod      Decimal `cbor:"2,keyasint,omitempty"`
-	// DataPerByte estimates what an L2 charges beside gas. No field of a transaction bounds that fee.
+	// DataPerByte estimates the fee that a layer 2 chain charges for each byte of a transaction, in addition to gas. An estimate is needed
+	// because no field of a transaction bounds that fee.
 	DataPerByte Decimal `cbor:"3,keyasint,omitempty"`
 }
 
 // Asset is a chain's own coin or a token.
 type Asset struct {
 	Symbol   string `cbor:"1,keyasint,omitempty"`
-	Contract string `cbor:"2,keyasint,omitempty"` // empty: the chain's own coin
+	Contract string `cbor:"2,keyasint,omitempty"` // the token's contract; empty for the chain's own coin
 	Decimals uint32 `cbor:"3,keyasint,omitempty"`
 }
 
-// Limit allows payments of one asset to one group of destinations. The groups of an asset do not overlap, so at most one limit applies
-// to a payment.
+// Limit allows payments of one asset to one group of destinations, up to the given amounts. Two limits for the same asset never share a
+// destination, so at most one limit applies to a payment.
 type Limit struct {
-	Asset          string   `cbor:"1,keyasint,omitempty"` // a symbol
-	To             []string `cbor:"2,keyasint,omitempty"` // addresses, or only ToAny, or only ToOwn
+	Asset          string   `cbor:"1,keyasint,omitempty"` // the asset's symbol
+	To             []string `cbor:"2,keyasint,omitempty"` // a list of addresses, or ToAny alone, or ToOwn alone
 	PerTransaction Decimal  `cbor:"3,keyasint,omitempty"`
 	PerPeriod      Decimal  `cbor:"4,keyasint,omitempty"`
-	ApprovalAfter  Decimal  `cbor:"5,keyasint,omitempty"` // of the period's total
-	ConfirmedBy    []byte   `cbor:"6,keyasint,omitempty"` // DER SubjectPublicKeyInfo of a second service, see Confirmation
+	// ApprovalAfter is a threshold for the total that is paid in one period. A payment that takes the total above it needs approvers.
+	ApprovalAfter Decimal `cbor:"5,keyasint,omitempty"`
+	// ConfirmedBy is the public key of a second service that must confirm each payment, as a DER SubjectPublicKeyInfo. See Confirmation.
+	ConfirmedBy []byte `cbor:"6,keyasint,omitempty"`
 
-	ApprovalAbove   Decimal  `cbor:"7,keyasint,omitempty" level:"3"`  // of one transaction
-	WithoutApproval Decimal  `cbor:"8,keyasint,omitempty" level:"3"`  // like ApprovalAfter, but without approved payments
-	PerClient       Decimal  `cbor:"9,keyasint,omitempty" level:"3"`  // like PerPeriod, for each identity
-	PerDestination  Decimal  `cbor:"10,keyasint,omitempty" level:"3"` // like PerPeriod, for each address
-	AllowLists      []string `cbor:"11,keyasint,omitempty" level:"3"` // narrow ToAny to the addresses in these lists
+	// ApprovalAbove is a threshold for one transaction. A transaction that pays more needs approvers.
+	ApprovalAbove Decimal `cbor:"7,keyasint,omitempty" level:"3"`
+	// WithoutApproval is the most that can be paid in one period without approvers. Unlike ApprovalAfter, it does not count the payments
+	// that approvers have agreed to.
+	WithoutApproval Decimal `cbor:"8,keyasint,omitempty" level:"3"`
+	// PerClient is the most that any one identity can pay in one period.
+	PerClient Decimal `cbor:"9,keyasint,omitempty" level:"3"`
+	// PerDestination is the most that can be paid to any one address in one period.
+	PerDestination Decimal `cbor:"10,keyasint,omitempty" level:"3"`
+	// AllowLists names address lists. If it is set, a limit for ToAny allows payments only to the addresses in those lists.
+	AllowLists []string `cbor:"11,keyasint,omitempty" level:"3"`
 }
 
-// CallRule allows one method of a contract, or one type of EIP-712 message for it.
+// CallRule allows the wallet to call one method of a contract, or to sign one type of EIP-712 message for the contract.
 type CallRule struct {
 	Contract string `cbor:"1,keyasint,omitempty"`
-	Method   string `cbor:"2,keyasint,omitempty"` // 0x and a selector, or the primary type
+	Method   string `cbor:"2,keyasint,omitempty"` // a method's selector with the prefix 0x, or a message's primary type
 	Approval bool   `cbor:"3,keyasint,omitempty"`
 }
 
-// decodedMethods are always decoded, and then checked against the limits or as a Safe transaction. A CallRule may
-// not list them, because it would seem to allow them.
+// decodedMethods maps selectors to the contract methods whose calls are always decoded. Such a call is checked against the limits, or as a
+// Safe transaction. A CallRule may not list these methods, because the rule would wrongly suggest that it allows them.
 var decodedMethods = map[string]string{
 	"0xa9059cbb": "transfer", "0x095ea7b3": "approve", "0x39509351": "increaseAllowance", "0x23b872dd": "transferFrom",
 	"0xd73dd623": "increaseApproval", "0x6a761202": "execTransaction",
 }
 
-// Chain finds the rules of a chain; nil if there are none.
+// Chain returns the rules for the chain with the given id, or nil if there are none.
 func (r *WalletRules) Chain(id uint64) *ChainRules {
 	for i := range r.Chains {
 		if r.Chains[i].ChainID == id {
@@ -133,7 +158,8 @@ func (r *WalletRules) Chain(id uint64) *ChainRules {
 
 func (c chainView) assets() []Asset { return append([]Asset{c.coin()}, c.Tokens...) }
 
-// asset finds an asset by its contract. A token that is not listed is named by its contract, and counted in its smallest unit.
+// asset returns the asset with the given contract address, or the chain's own coin if the address is empty. For a token that the rules do
+// not list, the result has the address as its symbol and no decimals, so amounts are in the token's smallest unit.
 func (c chainView) asset(contract string) (_ Asset, listed bool) {
 	if contract == "" {
 		return c.coin(), true
@@ -153,8 +179,8 @@ func (c chainView) assetNamed(symbol string) (Asset, bool) {
 	return Asset{}, false
 }
 
-// limit returns the limit for an asset's symbol and a destination, which is an address, ToAny or ToOwn. It returns
-// nil if no limit allows such payments.
+// limit returns the limit for payments of the asset with the given symbol to the destination to. The destination is an address, ToAny or
+// ToOwn. The result is nil if no limit allows such payments.
 func (c *ChainRules) limit(symbol, to string) (found *Limit) {
 	for i := range c.Limits {
 		switch l := &c.Limits[i]; {
@@ -168,7 +194,7 @@ func (c *ChainRules) limit(symbol, to string) (found *Limit) {
 	return found
 }
 
-// limitOf is the limit that a payment counts against; nil if there is none.
+// limitOf returns the limit that a payment counts against, or nil if there is none.
 func (c chainView) limitOf(p Payment) *Limit {
 	a, listed := c.asset(p.Token)
 	if !listed {
@@ -188,7 +214,7 @@ func findCall(rules []CallRule, contract, method string) (CallRule, bool) {
 
 func (a Asset) format(n *big.Int) string { return string(decimalOf(n, a.Decimals)) + " " + a.Symbol }
 
-// Check refuses rules that a wallet of this account cannot have. It needs no state, so a client can run it too.
+// Check validates the rules for a wallet with the given account. It needs no cluster state, so a client can run it too.
 func (r *WalletRules) Check(a Account) error { return r.check(a, isDestination) }
 
 func (r *WalletRules) check(a Account, payable func(string) bool) error {
@@ -301,7 +327,8 @@ func checkCalls(field string, rules []CallRule) error {
 	return nil
 }
 
-// check validates the limit, and adds its destinations to grouped, which holds the destinations of the limits before it.
+// check validates the limit. grouped holds the pairs of asset and destination that earlier limits cover. check refuses a pair that is
+// already there, and adds this limit's pairs.
 func (l Limit) check(c chainView, grouped map[[2]string]bool, payable func(string) bool) error {
 	a, known := c.assetNamed(l.Asset)
 	switch {
@@ -333,12 +360,14 @@ func (l Limit) check(c chainView, grouped map[[2]string]bool, payable func(strin
 		l.PerDestination.check("per_destination", a.Decimals), checkListNames("allow_lists", l.AllowLists))
 }
 
-// isWord accepts printable ASCII without the characters that separate the fields of an event.
+// isWord reports whether s can be stored as a field of an event. It must be 1 to limit bytes of printable ASCII, without spaces or commas,
+// which events use as separators.
 func isWord(s string, limit int) bool {
 	return s != "" && len(s) <= limit && !strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' || r == ',' })
 }
 
-// isAddress accepts what could be an address, and cannot be taken for a symbol or a group.
+// isAddress reports whether s could be an address. It requires s to be longer than any symbol, so that an address cannot be mistaken for an
+// asset's symbol, ToAny or ToOwn.
 func isAddress(s string) bool { return len(s) > maxSymbol && isWord(s, maxDestination) }
 
 func (a Approvers) group() string { return cmp.Or(a.Group, CustodiansGroup) }

@@ -4,32 +4,37 @@ import (
 	"slices"
 )
 
-// SignTransfer counts a transaction or a message that a node has signed against a wallet's limits. The node returns the signature only
-// after this command is committed. The command needs no request id, because a repeat replaces the first signing and counts once.
+// SignTransfer is the command that charges a signed transaction or message to a wallet's limits. A node signs first, but returns the
+// signature only after this command is committed. The command needs no request id: if it is applied twice, the second record replaces the
+// first, and the transfer counts once.
 type SignTransfer struct {
 	Name     KeyName  `cbor:"1,keyasint,omitempty"`
 	Transfer Transfer `cbor:"2,keyasint,omitzero"`
-	// Consumes names what the chain lets only one transaction use. That is either a chain, a sender and a nonce, or
-	// each input. For a message, and for a family with neither nonces nor inputs, it is a digest of what is signed.
+	// Consumes names the resources that the chain lets only one transaction use, so that competing transactions can be recognised. On a
+	// chain with nonces, it has one entry made of the chain id, the sender and the nonce. On a chain with inputs, it has an entry for each
+	// input. For a message, or on a chain with neither, it has a digest of the signed bytes.
 	Consumes     []string     `cbor:"3,keyasint,omitempty"`
-	Fee          Units        `cbor:"4,keyasint,omitempty"` // the highest that it can pay
-	Size         uint32       `cbor:"5,keyasint,omitempty"` // of a transaction in bytes; 0 for a message
-	Nonce        *uint64      `cbor:"6,keyasint,omitempty"` // of a transaction that has one
-	Address      uint32       `cbor:"7,keyasint,omitempty"` // the highest index among the wallet's own addresses in it
+	Fee          Units        `cbor:"4,keyasint,omitempty"` // the highest fee that the transaction can pay
+	Size         uint32       `cbor:"5,keyasint,omitempty"` // the transaction's size in bytes; 0 for a message
+	Nonce        *uint64      `cbor:"6,keyasint,omitempty"` // the transaction's nonce; nil if it has none
+	Address      uint32       `cbor:"7,keyasint,omitempty"` // the highest index of any wallet address in the transaction
 	ID           string       `cbor:"8,keyasint,omitempty"` // the transaction's hash or id, or the message's digest
 	Confirmation Confirmation `cbor:"9,keyasint,omitzero"`
-	// Terms are set only in a request for approval, which has nothing else but Name and Transfer.
+	// Terms holds what the cluster shows to approvers in addition to the transfer. It is set only when the command is stored in a request
+	// for approval. Such a stored command has only Name, Transfer and Terms.
 	Terms Terms `cbor:"10,keyasint,omitzero"`
 
-	Confirmations []Confirmation `cbor:"11,keyasint,omitempty" level:"3"` // one for each payment, if payments have withdrawal ids
+	// Confirmations has one confirmation for each payment. It is used when each payment has its own withdrawal id.
+	Confirmations []Confirmation `cbor:"11,keyasint,omitempty" level:"3"`
 	Coins         Coins          `cbor:"12,keyasint,omitzero" level:"3"`
-	Expires       Time           `cbor:"13,keyasint,omitempty" level:"3"` // of a permit: see Allowance
+	Expires       Time           `cbor:"13,keyasint,omitempty" level:"3"` // when a signed permit expires; see Allowance
 
 	Validity Validity `cbor:"20,keyasint,omitzero" level:"4"`
-	Warnings []string `cbor:"60,keyasint,omitempty" level:"4"` // for the request that it opens: see Wallets.Warn
+	// Warnings are shown to approvers if the command opens a request for approval. See Wallets.Warn.
+	Warnings []string `cbor:"60,keyasint,omitempty" level:"4"`
 }
 
-// ConsumedNonce is what a transaction with a nonce has in Consumes.
+// ConsumedNonce returns the entry of SignTransfer.Consumes for a transaction that has a nonce.
 func ConsumedNonce(chain uint64, sender string, nonce uint64) string {
 	return formatUint(chain) + "/" + sender + "/" + formatUint(nonce)
 }
@@ -37,7 +42,8 @@ func ConsumedNonce(chain uint64, sender string, nonce uint64) string {
 // SignRescue is SignTransfer for a wallet that is compromised or deactivated.
 type SignRescue SignTransfer
 
-// Command returns the command for an action: see Key.SigningAction.
+// Command returns c as a SignRescue if op is OpSignRescue, and otherwise unchanged. Key.SigningAction says which action applies to a
+// wallet.
 func (c SignTransfer) Command(op Action) Command {
 	if op == OpSignRescue {
 		return SignRescue(c)
@@ -46,8 +52,11 @@ func (c SignTransfer) Command(op Action) Command {
 }
 
 func (c SignTransfer) key() KeyName { return c.Name }
-func (c SignTransfer) dated() bool  { return true } // a leader whose clock has jumped would empty every window
-func (c SignTransfer) repeatable()  {}
+
+// dated is true because limits depend on the time. If the leader's clock had jumped ahead, this command would make every wallet forget its
+// recent spending.
+func (c SignTransfer) dated() bool { return true }
+func (c SignTransfer) repeatable() {}
 func (c SignTransfer) requested() Command {
 	return SignTransfer{Name: c.Name, Transfer: c.Transfer, Terms: c.Terms}
 }
@@ -60,14 +69,15 @@ func (c SignRescue) requested() Command {
 }
 func (c SignRescue) apply(x *execution) error { return SignTransfer(c).sign(x) }
 
-// Repeatable reports whether a command does no harm when it is applied twice. Such a command needs no request id, so the limit on
-// remembered requests does not slow it down.
+// Repeatable reports whether a command can safely be applied twice. Such a command needs no request id, so its rate is not restricted by
+// the limit on how many request ids the cluster remembers.
 func Repeatable(c Command) bool {
 	_, is := c.(interface{ repeatable() })
 	return is
 }
 
-// commandWithTerms returns the entry's command. If that is a transfer, it adds the Terms that approvers must see with it.
+// commandWithTerms returns the command of the entry that is being applied. If the command signs a transfer, the result also has the Terms,
+// which approvers must see together with the transfer.
 func (x *execution) commandWithTerms() Command {
 	var c SignTransfer
 	switch signed := x.entry.Command.(type) {
@@ -78,7 +88,8 @@ func (x *execution) commandWithTerms() Command {
 	default:
 		return signed
 	}
-	d, _ := x.state.Wallets().decide(&c, x.deed.Action, x.entry.Actor) // the same decision has succeeded on a copy of the state
+	// The error is ignored, because the same decision has already succeeded on a copy of the state.
+	d, _ := x.state.Wallets().decide(&c, x.deed.Action, x.entry.Actor)
 	c.Terms = d.terms
 	return c.Command(x.deed.Action)
 }
@@ -109,7 +120,8 @@ func (c SignTransfer) sign(x *execution) error {
 	if err := x.need(d.approval, rules...); err != nil {
 		return err
 	}
-	if len(rules) > 0 { // from here on the approval belongs to this spend
+	if len(rules) > 0 {
+		// The approval is stored with the signed transfer, so that it also covers later fee bumps up to the approved fee.
 		d.signing.Approval = &approvedTerms{FeeCeiling: d.terms.FeeCeiling, Wallet: d.approval != ""}
 	}
 

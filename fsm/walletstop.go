@@ -11,7 +11,7 @@ import (
 // MaxRefusals bounds WalletRules.StopAfterRefusals, and so the number of refusals that a wallet remembers.
 const MaxRefusals = 1000
 
-// refusedRequest is something that a wallet's rules have forbidden.
+// refusedRequest records a signing request that a wallet's rules have refused.
 type refusedRequest struct {
 	Hash [32]byte `cbor:"1,keyasint,omitzero"`
 	At   Time     `cbor:"2,keyasint,omitempty"`
@@ -19,15 +19,16 @@ type refusedRequest struct {
 	Why  string   `cbor:"4,keyasint,omitempty"`
 }
 
-// CountRefusal counts a request that a wallet's rules have forbidden, and stops the wallet when the count reaches
-// StopAfterRefusals. The node proposes the command in the name of the caller, so the leader checks the caller's right to sign.
+// CountRefusal is the command that counts a signing request which a wallet's rules have refused. It stops the wallet when the count reaches
+// StopAfterRefusals. The node proposes the command in the name of the refused caller, so that the leader checks that this caller has the
+// right to sign.
 type CountRefusal struct {
 	Name KeyName  `cbor:"1,keyasint,omitempty"`
-	Hash [32]byte `cbor:"2,keyasint,omitzero"`  // of what was asked, so that a repeat counts once
-	Why  string   `cbor:"3,keyasint,omitempty"` // the refusal, for the approvers who release the wallet
+	Hash [32]byte `cbor:"2,keyasint,omitzero"`  // identifies the refused request, so that a repeat counts only once
+	Why  string   `cbor:"3,keyasint,omitempty"` // the reason for the refusal, shown to the approvers who release the wallet
 }
 
-// shownRefusals is how many of the latest refusals a stopped wallet keeps.
+// shownRefusals is the number of recent refusals that a stopped wallet keeps, to explain why it stopped.
 const shownRefusals = 3
 
 // RefusalOf returns the command that counts the refusal of a request with the given hash.
@@ -42,15 +43,16 @@ func forbiddenPrefix(name KeyName) string {
 func (c CountRefusal) key() KeyName { return c.Name }
 func (c CountRefusal) repeatable()  {}
 
-// Refusals returns how many refusals count towards the stop at the given time.
+// Refusals returns how many requests the wallet has refused in the period that ends at now. The wallet stops when this number reaches
+// StopAfterRefusals.
 func (w *Wallet) Refusals(now Time) int { return len(w.refusals(now)) }
 
 func (w *Wallet) refusals(now Time) []refusedRequest {
 	return slices.DeleteFunc(slices.Clone(w.Refused), func(r refusedRequest) bool { return !r.At.Add(w.Rules.Period).After(now) })
 }
 
-// Counts reports whether the command would change the state. A node proposes the command only if it would, so a
-// client can cause only a few entries in each period.
+// Counts reports whether applying the CountRefusal command would change the state. A node proposes the command only in that case, so a
+// client whose requests are refused can add only a few log entries in each period.
 func (ws Wallets) Counts(c CountRefusal) bool {
 	k, w, err := ws.find(c.Name)
 	return err == nil && w.Rules.StopAfterRefusals > 0 && !w.Stopped && k.SigningAction() == OpSignTransfer &&
@@ -64,7 +66,8 @@ func (c CountRefusal) apply(x *execution) error {
 	}
 	next := *ws.Of(c.Name)
 	next.Refused = append(next.refusals(now), refusedRequest{c.Hash, now, x.entry.Actor, c.Why})
-	if n := len(next.Refused); n >= int(next.Rules.StopAfterRefusals) || x.alone { // only the entry that stopped it is replayed
+	// A restore (x.alone) replays only the entry that stopped the wallet, so that entry must stop the wallet whatever the count is.
+	if n := len(next.Refused); n >= int(next.Rules.StopAfterRefusals) || x.alone {
 		next.Stopped, next.Refused = true, next.Refused[max(0, n-shownRefusals):]
 		id := x.state.KeyRecord(c.Name).ID
 		x.emit(Event{Subject: keySubject(c.Name), SubjectID: string(id), To: "stopped", Reason: c.Why, Detail: fmt.Sprintf("refusals=%d", n)})
@@ -77,7 +80,7 @@ func (c CountRefusal) apply(x *execution) error {
 	return nil
 }
 
-// replay stops the wallet again, so that the approvers who release it after the restore know of the stop.
+// replay stops the wallet again during a restore, so that the approvers who later release the wallet learn that it had been stopped.
 func (c CountRefusal) replay(r *restore) Taken {
 	if !r.state.Wallets().Counts(c) {
 		return Taken{}
@@ -85,7 +88,7 @@ func (c CountRefusal) replay(r *restore) Taken {
 	return r.repeat("", c)
 }
 
-// WhyStopped says that the wallet is stopped, and names the last refusals.
+// WhyStopped returns a message that says that the wallet is stopped, and lists its latest refusals.
 func (w *Wallet) WhyStopped() string {
 	text := fmt.Sprintf("wallet %s is stopped after too many refusals", w.Key)
 	for _, r := range w.Refused {
@@ -94,8 +97,9 @@ func (w *Wallet) WhyStopped() string {
 	return text
 }
 
-// checkNotStopped refuses a transaction of a stopped wallet. A stop is weaker than a suspension, because a client can cause
-// it: a cancellation or revocation goes to the approvers instead, and a rescue skips this check.
+// checkNotStopped refuses a transaction if the wallet was stopped after too many refusals. Because a client can cause a stop, a stop blocks
+// less than a suspension does. A cancellation or revocation is sent to the approvers instead of being refused, and a rescue skips this
+// check.
 func (d *decision) checkNotStopped() error {
 	if !d.wallet.Stopped {
 		return nil

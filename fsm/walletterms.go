@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// The values in the terms of wallets.
+// These types are the values that appear when a wallet's command is described to its approvers.
 type (
 	// Address is an address on a chain, in the spelling that nodes store.
 	Address string
@@ -17,13 +17,13 @@ type (
 	// Network names a chain that has no ChainID.
 	Network struct {
 		Family Family
-		Name   string // empty if the family has only one
+		Name   string // the network's name; empty if the family has only one network
 	}
-	// InToken follows an amount of a listed token.
+	// InToken names a token's contract after an amount of that token. It is used for tokens that the wallet's rules list.
 	InToken Asset
-	// Rescuable stands for the assets that a rescue can move.
+	// Rescuable is the text that tells approvers which assets a rescue can move.
 	Rescuable string
-	// Bounds are the settings of a Limit.
+	// Bounds lists the settings of a Limit, such as per_period, as pairs of name and value.
 	Bounds []Term
 )
 
@@ -37,7 +37,7 @@ func (b Bounds) word() (text string) {
 	return text
 }
 
-// optional is a phrase that is empty unless it applies.
+// optional returns the parts as a phrase if applies is true, and otherwise an empty phrase.
 func optional(applies bool, parts ...Value) Phrase {
 	if !applies {
 		return nil
@@ -45,13 +45,13 @@ func optional(applies bool, parts ...Value) Phrase {
 	return parts
 }
 
-// addressFields are the strings, and the lists of strings, that hold addresses.
+// addressFields names the struct fields that hold blockchain addresses. Each of these fields is a string or a list of strings.
 var addressFields = []string{
 	"Account.Address", "SetWalletRules.Address", "WalletRules.Rescue", "ChainRules.Safes", "ChainRules.Batches",
 	"ChainRules.CountedSafes", "Asset.Contract", "Limit.To", "CallRule.Contract",
 }
 
-// typedField is a field of a struct, converted to Address if it is one of addressFields.
+// typedField returns field i of the struct v. If addressFields lists the field, its strings are converted to the type Address.
 func typedField(v reflect.Value, i int) reflect.Value {
 	field := v.Field(i)
 	if !slices.Contains(addressFields, v.Type().Name()+"."+v.Type().Field(i).Name) {

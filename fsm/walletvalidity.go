@@ -3,21 +3,25 @@ package fsm
 import "time"
 
 const (
-	// maxValidity bounds how long an expiration keeps a withdrawal id in memory, because the client chooses the expiration.
+	// maxValidity limits how long a transaction's expiration time can keep its withdrawal id in memory. The limit is needed because the
+	// client chooses the expiration time.
 	maxValidity = 30 * day
 )
 
-// Validity says how long a chain without a nonce accepts a transaction. A second attempt is safe only after that.
+// Validity says how long a chain with neither nonces nor inputs will accept a signed transaction. Signing another transaction for the same
+// payment is safe only after that time, because until then the chain could execute both.
 type Validity struct {
-	Expiration Time   `cbor:"1,keyasint,omitempty"`
-	Blockhash  string `cbor:"2,keyasint,omitempty"` // of a transaction that names no time, and expires with this block
+	Expiration Time `cbor:"1,keyasint,omitempty"`
+	// Blockhash is set for a transaction that names a recent block instead of an expiration time. The transaction expires when that block
+	// becomes too old.
+	Blockhash string `cbor:"2,keyasint,omitempty"`
 }
 
 func (v Validity) malformed() bool {
 	return !v.Expiration.inCalendar() || v.Blockhash != "" && !isWord(v.Blockhash, maxShort)
 }
 
-// recordedAt returns as much of the validity as a cluster at the given feature level can store.
+// recordedAt returns v reduced to what a cluster at the given feature level can store. Below validityLevel, the result is empty.
 func (v Validity) recordedAt(level uint32) Validity {
 	if level < validityLevel {
 		return Validity{}
@@ -26,7 +30,7 @@ func (v Validity) recordedAt(level uint32) Validity {
 	return v
 }
 
-// readValidity reads the fields that decision.detail has written.
+// readValidity parses a transaction's validity from the fields of its event, which decision.detail wrote.
 func readValidity(fields map[string]string) Validity {
 	v := Validity{Blockhash: fields["blockhash"]}
 	if at, err := time.Parse(time.RFC3339, fields["expiration"]); err == nil {

@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// Vet is Assess for a node that is about to propose the command for an identity. It allows what Apply allows, but
-// if several refusals apply, it prefers a permanent refusal. It may change c to fit the cluster's feature level.
-// It cannot see the entries that are committed between this state and the command.
+// Vet evaluates a transaction, as Assess does, on a node that is about to propose it for the identity by. Vet allows the same transactions
+// as Apply, but if several refusals apply, it prefers a permanent refusal. It may change c to fit the cluster's feature level. Apply can
+// still decide differently, because other entries may be committed before the command.
 func (ws Wallets) Vet(c *SignTransfer, op Action, by Actor) Assessment {
 	c.Validity = c.Validity.recordedAt(ws.state.FeatureLevel())
 	a := ws.assessForLevel(c, op, by)
@@ -17,8 +17,8 @@ func (ws Wallets) Vet(c *SignTransfer, op Action, by Actor) Assessment {
 	return a
 }
 
-// assessForLevel is Assess, but below WayOutLevel it compensates for the rules that Apply lacks, as far as a
-// proposer can. It then also lists the requests that must be withdrawn first.
+// assessForLevel calls Assess, and makes up for checks that Apply lacks below the feature level WayOutLevel, as far as a proposing node
+// can. Below that level it may change c, and it lists the open requests for approval that the node must withdraw before it proposes c.
 func (ws Wallets) assessForLevel(c *SignTransfer, op Action, by Actor) Assessment {
 	if ws.state.FeatureLevel() >= WayOutLevel {
 		return ws.Assess(c, op, by)
@@ -37,8 +37,9 @@ func (ws Wallets) assessForLevel(c *SignTransfer, op Action, by Actor) Assessmen
 	return a
 }
 
-// undercounts reports whether the decision has treated payments as a cancellation, although they need approvers, are
-// not allowed, or exceed what their spend counts already.
+// undercounts reports whether the transaction's payments would wrongly escape the limits. Below WayOutLevel, Apply treats some transactions
+// as cancellations and does not count their payments. That is wrong if the payments need approvers, are not allowed, or exceed what is
+// already counted for the transactions that they replace.
 func (d *decision) undercounts() bool {
 	if !d.waived || d.op != OpSignTransfer {
 		return false
@@ -56,9 +57,9 @@ func (d *decision) undercounts() bool {
 	return false
 }
 
-// separateConsumes returns a replacement for c.Consumes with which only fee bumps of the same transfer join the transaction's spend. The
-// transaction then counts in full beside the transactions that it replaces, which never undercounts, and their number cannot get it
-// refused.
+// separateConsumes returns a substitute for c.Consumes that makes the transaction count separately from the transactions that it replaces.
+// The substitute includes the transfer's hash, so only fee bumps of the same transfer are grouped with the transaction. Its payments then
+// count in full, which never counts too little. It also cannot be refused because too many transactions compete with it.
 func separateConsumes(c *SignTransfer) []string {
 	transfer, all := c.Transfer.Hash(), make([]string, len(c.Consumes))
 	for i, consumed := range c.Consumes {

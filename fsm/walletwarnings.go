@@ -6,19 +6,20 @@ import (
 )
 
 const (
-	// These bound what a request keeps beside its command.
+	// These constants limit the number and the length of the warnings that a request for approval stores with its command.
 	maxWarnings, maxWarningBytes = 8, 512
 )
 
-// Warn attaches warnings to a transaction that may open a request, as far as they fit. A warning must never get a transaction refused,
-// so it attaches none at a feature level whose requests cannot keep them.
+// Warn attaches warnings to a transaction, so that approvers see them if the transaction needs approval. A warning must never get a
+// transaction refused. Warn therefore truncates the warnings to the size limits, and attaches none if the cluster's feature level cannot
+// store them.
 func (ws Wallets) Warn(c *SignTransfer, warnings []string) {
 	if ws.state.FeatureLevel() >= warningsLevel {
 		c.Warnings = boundedWarnings(warnings)
 	}
 }
 
-// warningsOf returns what the request that a command opens keeps for its approvers.
+// warningsOf returns the warnings to store in the request for approval of a command. Only commands that sign for a wallet have warnings.
 func warningsOf(c Command) []string {
 	switch c := c.(type) {
 	case SignTransfer:

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// isWayOut reports whether the transaction is a "way out", which takes back what the wallet has signed: it cancels a
-// transaction inside the window, or only revokes allowances. It moves nothing but its fee.
+// isWayOut reports whether the transaction is a "way out", which takes back something that the wallet has signed. A way out either cancels
+// a transaction of the wallet's current period, or only revokes token allowances. It spends nothing except its fee.
 func (d *decision) isWayOut() bool {
 	t := &d.Transfer
 	pays := slices.ContainsFunc(t.Payments, func(p Payment) bool { return !p.revokes() })
@@ -15,8 +15,9 @@ func (d *decision) isWayOut() bool {
 	return d.level >= WayOutLevel && (cancels || revokes)
 }
 
-// refuseUnlessWayOut returns the given refusal, which is for a bound that a client can exhaust. For a way out it
-// requires the approvers instead, so that such a client cannot block a cancellation or revocation.
+// refuseUnlessWayOut handles a transaction that exceeds a limit which a client can use up. It normally returns the given refusal. For a
+// cancellation or revocation (a "way out") it requires approvers instead, so that a client cannot block a way out by using up the limit.
+// bound names the limit for the approvers.
 func (d *decision) refuseUnlessWayOut(bound string, refusal error) error {
 	if !d.isWayOut() {
 		return refusal
@@ -25,8 +26,9 @@ func (d *decision) refuseUnlessWayOut(bound string, refusal error) error {
 	return nil
 }
 
-// mayExceedFeeLimit reports whether a way out may exceed the limit on one transaction's fee. A client can sign at that limit, and a chain
-// only accepts a replacement that pays more, so a way out may pay up to twice the fee of any transaction that it replaces.
+// mayExceedFeeLimit reports whether a cancellation or revocation may exceed the limit on one transaction's fee. A client can sign a
+// transaction whose fee is exactly at the limit, and a chain accepts a replacement only if it pays more. The replacement may therefore pay
+// up to twice the fee of any transaction that it replaces.
 func (d *decision) mayExceedFeeLimit() bool {
 	atLeastHalf := func(g signing) bool { return d.fee.Cmp(new(big.Int).Lsh(g.Fee.Int(), 1)) <= 0 }
 	return d.isWayOut() && slices.ContainsFunc(d.Consumes, func(consumed string) bool {
@@ -35,14 +37,15 @@ func (d *decision) mayExceedFeeLimit() bool {
 	})
 }
 
-// isPlainCancellation reports whether the transfer is a cancellation without a withdrawal id. All such cancellations
-// in a spend share one signing.
+// isPlainCancellation reports whether the transfer is a cancellation without a withdrawal id. Among transactions that replace each other,
+// all such cancellations are recorded as a single transfer.
 func (t *Transfer) isPlainCancellation() bool {
 	return t.Kind == KindCancellation && t.Withdrawal == ""
 }
 
-// asksForWayOut reports whether the entry's request is for a rescue, a cancellation or a revocation, or for a command that one of
-// them may need first.
+// asksForWayOut reports whether the entry asks for approval of a command that protects a wallet's funds. These commands are a rescue, the
+// cancellation of a transaction and the revocation of an allowance. A change of the wallet's rules and a release of the wallet count too,
+// because they may have to come first.
 func (x *execution) asksForWayOut() bool {
 	if x.state.FeatureLevel() < WayOutLevel {
 		return false
@@ -51,14 +54,15 @@ func (x *execution) asksForWayOut() bool {
 	case SignRescue, SetRescue, SetWalletRules, ReleaseWallet:
 		return true
 	case SignTransfer:
-		d, _ := x.state.Wallets().decide(&c, OpSignTransfer, x.entry.Actor) // the same decision has succeeded on a copy of the state
+		// The error is ignored, because the same decision has already succeeded on a copy of the state.
+		d, _ := x.state.Wallets().decide(&c, OpSignTransfer, x.entry.Actor)
 		return d.isWayOut()
 	}
 	return false
 }
 
-// approvesWayOut reports whether the entry approves a request for a way out. Only an approver can do that, and
-// only once, so these entries are few.
+// approvesWayOut reports whether the entry approves a request that protects a wallet's funds: see asksForWayOut. Such entries are rare,
+// because only an approver can approve a request, and each approver only once.
 func (x *execution) approvesWayOut() bool {
 	c, is := x.entry.Command.(DecideRequest)
 	if !is || !c.Approve {
@@ -68,9 +72,9 @@ func (x *execution) approvesWayOut() bool {
 	return r != nil && r.WayOut
 }
 
-// supersededRequests lists an identity's open requests for a transfer that is about to be signed without approvers. Each
-// of these requests would pay the transfer a second time. A fee bump of a transfer that was allowed before
-// supersedes no request, because the request is then for another payment.
+// supersededRequests lists the open requests for approval that would pay this transfer a second time. These are the requests that the
+// identity by has opened for the same transfer, which is now about to be signed without approvers. The list is empty for a fee bump of a
+// transfer that was allowed earlier, because an open request is then meant as a separate payment.
 func (d *decision) supersededRequests(by Actor) (all []*ChangeRequest) {
 	if d.signing.Approval != nil || d.alreadyAllowedUnapproved() {
 		return nil
@@ -83,10 +87,11 @@ func (d *decision) supersededRequests(by Actor) (all []*ChangeRequest) {
 		if transfer == nil {
 			transfer = must(encoding.Marshal(&d.Transfer))
 		}
-		if !bytes.Contains(r.Command, transfer) { // so that a full queue does not cost every signature 64 decodings
+		// Searching the encoded bytes first is cheap. Otherwise a full queue would make every signature decode 64 requests.
+		if !bytes.Contains(r.Command, transfer) {
 			return true
 		}
-		asked, _ := DecodeCommand(r.Command) // the state machine has encoded it
+		asked, _ := DecodeCommand(r.Command) // this cannot fail, because the state machine encoded the command
 		if c, is := asked.(SignRescue); is {
 			asked = SignTransfer(c)
 		}
@@ -98,5 +103,5 @@ func (d *decision) supersededRequests(by Actor) (all []*ChangeRequest) {
 	return all
 }
 
-// ReasonSuperseded is why a request is closed when its transfer has passed without it.
+// ReasonSuperseded is the reason given for closing a request for approval when its transfer has been signed without needing that approval.
 const ReasonSuperseded = "the transfer needs no approval any more, and is signed without this request"

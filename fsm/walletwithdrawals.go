@@ -11,27 +11,32 @@ import (
 	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
-// keptConsumed is how many of a transaction's inputs each of its withdrawal ids remembers. A batch can have 500 of both.
+// keptConsumed limits how many of a transaction's inputs are stored with each of its withdrawal ids. The limit saves memory, because one
+// batch can have 500 inputs and 500 withdrawal ids.
 const keptConsumed = 4
 
-// withdrawal is a withdrawal id that has been used. It is kept for the wallet's period, and for as long as its
-// confirmation is valid. On a chain without nonces it is kept that long even without a confirmation, because its
-// transaction can be valid for a day, or until its Validity ends.
+// withdrawal records that a withdrawal id has been used, so that the wallet does not pay it twice. The record is kept for the wallet's
+// period, and at least as long as the withdrawal's confirmation is valid. On a chain with neither nonces nor inputs, it is kept for a
+// confirmation's lifetime even if there is no confirmation. The reason is that a transaction there can stay valid for a day, or until its
+// Validity ends.
 type withdrawal struct {
 	Wallet KeyName `cbor:"1,keyasint,omitempty" level:"2"`
 	ID     string  `cbor:"2,keyasint,omitempty" level:"2"`
-	Spend  uint64  `cbor:"3,keyasint,omitempty" level:"2"` // the Index of its spend
+	Spend  uint64  `cbor:"3,keyasint,omitempty" level:"2"` // the Index of the spend that holds the withdrawal's transactions
 	Until  Time    `cbor:"4,keyasint,omitempty" level:"2"`
-	// Consumes is what every transaction with this id uses up. It allows a replacement after the spend has left the window.
+	// Consumes is the nonce or the inputs that all transactions for this withdrawal share. With it, a replacement can still be recognised
+	// and allowed after the earlier transactions have left the wallet's sliding window.
 	Consumes []string `cbor:"5,keyasint,omitempty" level:"3"`
-	// Confirmed is when the accepted confirmation for this id was issued. That confirmation stays valid for replacements.
+	// Confirmed is the time of issue of the confirmation that was accepted for this withdrawal. That confirmation stays valid for
+	// transactions that replace the first transaction.
 	Confirmed Time   `cbor:"6,keyasint,omitempty" level:"3"`
-	Last      string `cbor:"7,keyasint,omitempty" level:"3"` // the id of the latest transaction
+	Last      string `cbor:"7,keyasint,omitempty" level:"3"` // the id of the latest transaction for this withdrawal
 }
 
 func (u *withdrawal) id() string { return walletRecordID(u.Wallet, u.ID) }
 
-// endID returns the record's id in windows.ends. The extra space keeps it apart from the id of any spend, which has only one space.
+// endID returns the key of this record in windows.ends, the index of records by expiry time. Spends are in the same index, and their keys
+// contain only one space. The extra space here prevents a collision with them.
 func (u *withdrawal) endID() string { return endID(u.Until, " "+u.id()) }
 
 func (u *withdrawal) put(s *State) {
@@ -74,7 +79,8 @@ func (t *Transfer) walletWithdrawalIDs() (ids []string) {
 	return ids
 }
 
-// checkWalletWithdrawalIDs refuses malformed ids of payments.
+// checkWalletWithdrawalIDs refuses withdrawal ids that are malformed or repeated. It also refuses a transfer that has both an id of its own
+// and ids on its payments.
 func (t *Transfer) checkWalletWithdrawalIDs() error {
 	ids := t.walletWithdrawalIDs()
 	if t.Withdrawal != "" && len(ids) > 1 {
@@ -99,7 +105,8 @@ func errWithdrawalID() error {
 	return invalid("a withdrawal id has at most %d printable ASCII characters, without blanks or commas", maxShort)
 }
 
-// rememberedUntil is when the cluster forgets the withdrawal ids of a transaction that is signed at the given time.
+// rememberedUntil returns the time at which the cluster will forget the transaction's withdrawal ids, if the transaction is signed at the
+// given time.
 func (c *SignTransfer) rememberedUntil(w *Wallet, at Time) Time {
 	until := at.Add(w.Rules.Period)
 	signed := func(c Confirmation) bool { return len(c.Signature) > 0 }
@@ -112,10 +119,11 @@ func (c *SignTransfer) rememberedUntil(w *Wallet, at Time) Time {
 	return until
 }
 
-// confirmableUntil is when every confirmation that was issued up to the given time has expired.
+// confirmableUntil returns the time by which all confirmations that were issued up to the given time will have expired.
 func confirmableUntil(at Time) Time { return at.Add(clockGrace + ConfirmationLife) }
 
-// RememberedUntil is when the cluster would forget the withdrawal ids of an allowed transaction; zero if it has none.
+// RememberedUntil returns the time at which the cluster would forget the withdrawal ids of the assessed transaction. It returns zero if the
+// transaction is refused or has no withdrawal ids.
 func (a Assessment) RememberedUntil() Time {
 	d := &a.decision
 	if a.Result.Code != CodeOK || len(d.Transfer.walletWithdrawalIDs()) == 0 {
@@ -124,8 +132,8 @@ func (a Assessment) RememberedUntil() Time {
 	return d.rememberedUntil(d.wallet, d.state.now)
 }
 
-// bindWithdrawals ties the transaction's withdrawal ids to the spend that it has joined, until the given time. For
-// accepted, see decision.accepted.
+// bindWithdrawals records the transaction's withdrawal ids as used until the given time. It ties each id to p, the set of competing
+// transactions that this transaction has joined. accepted maps a withdrawal id to the time at which its verified confirmation was issued.
 func (c *SignTransfer) bindWithdrawals(s *State, w *Wallet, p *spend, until Time, accepted map[string]Time) {
 	for _, id := range c.Transfer.walletWithdrawalIDs() {
 		u := &withdrawal{Wallet: w.Key, ID: id, Spend: p.Index, Until: until}
@@ -136,9 +144,11 @@ func (c *SignTransfer) bindWithdrawals(s *State, w *Wallet, p *spend, until Time
 	}
 }
 
-// checkWalletWithdrawalReuse refuses a withdrawal id that belongs to earlier transactions which this transaction does not replace. If their
-// spend has left the window, it narrows d.consumes, so that any later replacement excludes the earlier transactions too. On a chain without
-// nonces, it also refuses a second id for the same bytes: two equal withdrawals that name the same recent block would be paid only once.
+// checkWalletWithdrawalReuse keeps a withdrawal from being paid twice. A withdrawal id that was used before is allowed only if this
+// transaction replaces the id's earlier transactions. If those transactions have left the sliding window, d.consumes is reduced to what
+// this transaction shares with them, so that any later replacement excludes them too. On a chain with neither nonces nor inputs, the same
+// bytes are also refused under a second id. Two equal withdrawals that name the same recent block have the same bytes, and the chain would
+// pay only one of them.
 func (d *decision) checkWalletWithdrawalReuse() error {
 	for _, id := range d.Transfer.walletWithdrawalIDs() {
 		used, has := d.state.withdrawals.Get(walletRecordID(d.Name, id))
@@ -169,8 +179,8 @@ func (d *decision) checkWalletWithdrawalReuse() error {
 	return nil
 }
 
-// checkConfirmations checks the second service's signatures, if the limit demands them. There is either one signature for
-// the transfer, or one for each of its payments.
+// checkConfirmations verifies that a second service has confirmed the payments, if the limit names such a service in ConfirmedBy. The
+// service signs either the whole transfer, or each payment separately.
 func (d *decision) checkConfirmations(l *Limit) error {
 	if len(l.ConfirmedBy) == 0 {
 		return nil
@@ -205,7 +215,8 @@ func (d *decision) checkConfirmation(l *Limit, t *Transfer, c Confirmation, what
 			what, t.ownerHint(d.level))
 	case issued.After(d.state.now.Add(clockGrace)):
 		return d.forbid("the confirmation is dated %s, and the cluster's time is %s", stamp(issued), stamp(d.state.now))
-	case d.known != nil, remembered && !issued.IsZero() && used.Confirmed == issued: // it is bound to a nonce or to inputs already
+	case d.known != nil, remembered && !issued.IsZero() && used.Confirmed == issued:
+		// The confirmation's age does not matter here. The withdrawal is already tied to a nonce or to inputs, so it cannot be paid twice.
 	case !issued.Add(ConfirmationLife).After(d.state.now):
 		return d.forbid("the confirmation was issued at %s, and has expired", stamp(issued))
 	case !issued.Add(time.Second).After(d.wallet.ReleasedAt):
@@ -218,8 +229,8 @@ func (d *decision) checkConfirmation(l *Limit, t *Transfer, c Confirmation, what
 	return nil
 }
 
-// ownerHint returns the rest of the message that refuses the confirmation of a transferFrom, whose signed text
-// depends on the feature level.
+// ownerHint returns a hint to append to the error for an invalid confirmation, or "" unless the transfer is a transferFrom. The text to
+// sign for a transferFrom depends on the feature level, and the hint says whether it includes the line "owner".
 func (t *Transfer) ownerHint(level uint32) string {
 	switch {
 	case t.Owner() == "":
@@ -230,13 +241,15 @@ func (t *Transfer) ownerHint(level uint32) string {
 	return fmt.Sprintf(`, which for a transferFrom has the line "owner %s" from feature level %d on`, t.Owner(), WayOutLevel)
 }
 
-// Confirmation is a second service's signature over Transfer.ConfirmationText.
+// Confirmation proves that a second service, such as a ledger, agrees to a withdrawal. It is that service's signature over
+// Transfer.ConfirmationText.
 type Confirmation struct {
 	IssuedAt  int64  `cbor:"1,keyasint,omitempty"` // Unix seconds
-	Signature []byte `cbor:"2,keyasint,omitempty"` // as in warrant.Signature
+	Signature []byte `cbor:"2,keyasint,omitempty"` // encoded as warrant.Signature describes
 }
 
-// ConfirmationLife is how long after it was issued a confirmation is accepted: as long as approvers may take.
+// ConfirmationLife is how long a confirmation is accepted after it was issued. It equals the time that approvers have to decide on a
+// request.
 const ConfirmationLife = RequestLife
 
 func (c Confirmation) issuedTime() Time { return Time(c.IssuedAt * 1000) }
@@ -245,8 +258,9 @@ func (c Confirmation) malformed() bool {
 	return c.IssuedAt < 0 || c.IssuedAt > int64(lastInstant)/1000 || len(c.Signature) > maxRecipient
 }
 
-// ConfirmationText is what a second service signs. It is lines of text, so that a ledger in any language can build it from its own
-// records. No field has a blank or a line break, so no two transfers have the same text.
+// ConfirmationText returns the text that a second service signs to confirm the transfer. The format is plain lines, so that a ledger in any
+// programming language can build the text from its own records. No field contains a space or a line break, so two different transfers never
+// have the same text.
 func (t *Transfer) ConfirmationText(cluster string, wallet KeyName, issuedAt int64) string {
 	text := t.paymentsText(cluster, wallet, issuedAt)
 	if owner := t.Owner(); owner != "" {
@@ -258,7 +272,7 @@ func (t *Transfer) ConfirmationText(cluster string, wallet KeyName, issuedAt int
 	return text
 }
 
-// ConfirmationTextAt is the text that a cluster at the given feature level verifies.
+// ConfirmationTextAt returns the text that a confirmation must sign for a cluster at the given feature level.
 func (t *Transfer) ConfirmationTextAt(level uint32, cluster string, wallet KeyName, issuedAt int64) string {
 	if level < WayOutLevel {
 		return t.paymentsText(cluster, wallet, issuedAt)
@@ -266,7 +280,8 @@ func (t *Transfer) ConfirmationTextAt(level uint32, cluster string, wallet KeyNa
 	return t.ConfirmationText(cluster, wallet, issuedAt)
 }
 
-// paymentsText is the ConfirmationText of feature level 2, which does not say whose tokens are paid.
+// paymentsText returns the text that a confirmation signs at feature level 2. Unlike ConfirmationText, it has neither the memo nor the
+// owner of the tokens that are paid.
 func (t *Transfer) paymentsText(cluster string, wallet KeyName, issuedAt int64) string {
 	b := fmt.Appendf(nil, "conclave/v1/withdrawal\ncluster %s\nwallet %s\nid %s\nissued %d\n", cluster, wallet, t.Withdrawal, issuedAt)
 	if t.From != "" {
@@ -285,8 +300,8 @@ func (t *Transfer) paymentsText(cluster string, wallet KeyName, issuedAt int64) 
 	return string(b)
 }
 
-// Alone returns payment i as a separate transfer, with its withdrawal id. A ledger confirms that transfer, so it
-// need not know about batches.
+// Alone returns payment i as a transfer of its own, with the payment's withdrawal id. An external ledger confirms each payment in this
+// form, so the ledger need not know how payments are batched.
 func (t *Transfer) Alone(i int) *Transfer {
 	one := *t
 	one.Payments, one.Withdrawal = t.Payments[i:i+1], t.Payments[i].Withdrawal
