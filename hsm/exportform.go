@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// exportForms lists the wrapping forms of exported keys, with the names that users type.
+// exportForms lists the forms in which an exported key can be wrapped, each with the short name that users type.
 var exportForms = []struct {
 	name string
 	form Form
@@ -22,8 +22,8 @@ func ExportFormNames() (names []string) {
 	return names
 }
 
-// ParseExportForm finds an export form by its long or short name. The empty name gives the empty form, which leaves the choice to
-// ParseRecipient. It returns ErrInput for an unknown name.
+// ParseExportForm returns the export form with the given long or short name, or ErrInput if the name is unknown. For an empty name it
+// returns the empty form, with which ParseRecipient chooses the default for the recipient's key.
 func ParseExportForm(name string) (Form, error) {
 	for _, f := range exportForms {
 		if name == f.name || name == string(f.form) {
@@ -46,20 +46,21 @@ func (f Form) Name() string {
 	return string(f)
 }
 
-// Implied reports whether this form is the default for some type of recipient key.
+// Implied reports whether the form is a default, which is chosen from the type of the recipient's key when the user names no form.
 func (f Form) Implied() bool { return f == FormRSA || f == FormECDH }
 
 // Direct reports whether OAEP encrypts the key material itself, without a temporary AES key.
 func (f Form) Direct() bool { return f == FormOAEP || f == FormOAEPSHA1 }
 
-// UsesSHA1 reports whether the form has OAEP with SHA-1.
+// UsesSHA1 reports whether the form uses RSA-OAEP with SHA-1.
 func (f Form) UsesSHA1() bool { return f == FormRSASHA1 || f == FormOAEPSHA1 }
 
-// PadsExports reports whether a token of this model may append zeros to an exported key of the algorithm. SoftHSM pads PKCS #8 to a
-// multiple of eight bytes inside the wrapping, where the host can neither see nor remove the zeros.
+// PadsExports reports whether a token of the given model may append zeros when it exports a key of algorithm a. SoftHSM pads a PKCS #8 key
+// to a multiple of eight bytes before it wraps the key, so the host can neither see nor remove the zeros.
 func PadsExports(model string, a Algorithm) bool {
 	return strings.Contains(model, "SoftHSM") && MayBePadded(a)
 }
 
-// MayBePadded reports whether SoftHSM pads keys of the algorithm. An Ed25519 key has 48 bytes in PKCS #8, and needs no padding.
+// MayBePadded reports whether SoftHSM may append zeros when it exports a key of algorithm a. It pads private keys to a multiple of eight
+// bytes. An Ed25519 key is never padded, because it has 48 bytes in PKCS #8.
 func MayBePadded(a Algorithm) bool { return a.Asymmetric() && a != Ed25519 }

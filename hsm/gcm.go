@@ -11,8 +11,8 @@ const (
 type GCM struct {
 	// LongNonce is set if the token encrypts with nonces of LongNonceSize bytes.
 	LongNonce bool
-	// Limit is the largest size in bytes of plaintext and associated data together. AADLimit is the largest size of the associated data.
-	// Both are 0 if the token accepts MaxMessage with MaxAAD.
+	// Limit is the most bytes of plaintext and associated data together that the token accepts. AADLimit is the most bytes of associated
+	// data. Both are 0 if the token accepts the largest input, which is MaxMessage bytes of plaintext with MaxAAD bytes of associated data.
 	Limit, AADLimit int
 }
 

@@ -6,7 +6,8 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keywrap"
 )
 
-// Wrap wraps material to the recipient's key in the recipient's form, in this process. It returns ErrInput for the zero Recipient.
+// Wrap wraps key material for the recipient's public key, in the form that the recipient asks for. It works in this process's memory,
+// without a token. It returns ErrInput for the zero Recipient.
 func (r Recipient) Wrap(material []byte) ([]byte, error) {
 	switch r.form {
 	case FormRSA:
