@@ -10,7 +10,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keywrap"
 )
 
-// testImportProvesThePair imports private keys under the wrong public key or algorithm.
+// testImportProvesThePair checks that a token refuses to import a private key with the wrong public key or the wrong algorithm.
 func testImportProvesThePair(t *testing.T, r *rig) {
 	form := r.forms(t)[0]
 	material, k := r.materialOf(t, hsm.ECDSAP256)
@@ -36,8 +36,9 @@ func testImportProvesThePair(t *testing.T, r *rig) {
 	}
 }
 
-// testNothingElseLeaves tries every sequence of up to four calls that can pass a wrapped key on, starting with keys that are not
-// exportable. The caller has the bind key, so it can forge any binding. After each call, it tries to export the result.
+// testNothingElseLeaves checks that a non-exportable key cannot be turned into a key that the token exports. It applies every sequence of
+// up to four calls that take a wrapped key, and tries to export the result after each call. The test has the bind key, which authenticates
+// a key's attributes, so it can forge any binding.
 func testNothingElseLeaves(t *testing.T, r *rig) {
 	form := r.forms(t)[0]
 	to, _ := recipientOf(t, form)
@@ -67,7 +68,8 @@ func testNothingElseLeaves(t *testing.T, r *rig) {
 			}
 			return k, err
 		},
-		// The result is moved back to the open master, under the wrap key that corresponds to the one that the rotation used.
+		// This call rewraps the key under the next master. The test then moves the result back under the token's open master, so that
+		// further calls can use it. It keeps the kind of wrap key that the rotation chose: exportable or non-exportable.
 		"rotate": func(k hsm.WrappedKey) (hsm.WrappedKey, error) {
 			moved, err := rotation.Rewrap(t.Context(), k)
 			if err != nil {
@@ -109,7 +111,8 @@ func testNothingElseLeaves(t *testing.T, r *rig) {
 		t.Errorf("only %d sequences ran", tried)
 	}
 
-	// An import makes exportable keys, so it must not open a blob of the catalog.
+	// An import can create an exportable key. It must therefore refuse the blob of a key that is already in the catalog, or a
+	// non-exportable key could be imported again as exportable.
 	key, b := r.importKey(t, form), binding(hsm.AES256GCM)
 	b.Exportable = true
 	wrapped := wrapTo(t, key, form, make([]byte, 32))

@@ -11,7 +11,8 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keywrap"
 )
 
-// testExportForms checks the forms that only cloud key managers take. A device may lack a form and say so; the soft token has them all.
+// testExportForms checks the export forms that exist only for cloud key managers. A device may report that it does not support a form, but
+// the soft token must support them all.
 func testExportForms(t *testing.T, r *rig) {
 	private := privateRSA(t, 0)
 	spki := Recipient(t, &private.PublicKey).PublicKey()

@@ -19,8 +19,8 @@ func decrypter(key keyuse.Key, nonce int) func(ctx context.Context, ciphertext, 
 	return key.Decrypt
 }
 
-// testNonces shows that any two tokens can decrypt each other's ciphertexts. Go decrypts the token's ciphertext, and the token decrypts
-// Go's ciphertexts with both nonce sizes.
+// testNonces shows that any two tokens can decrypt each other's ciphertexts, by testing each token against Go's AES-GCM. Go must decrypt
+// the token's ciphertext, and the token must decrypt Go's ciphertexts with both nonce sizes.
 func testNonces(t *testing.T, open Factory, noLongNonces bool) {
 	r := unsealed(t, open)
 	material, message, aad := bytes.Repeat([]byte{9}, 32), []byte("attack at dawn"), []byte("context")

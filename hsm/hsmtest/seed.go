@@ -58,7 +58,8 @@ func testSeed(t *testing.T, open Factory) {
 	}
 }
 
-// RunSeed checks that the seed outlives the process and every other change of the token. open opens the same token each time.
+// RunSeed checks that a token's seed survives a restart and every other change to the token. The function open must open the same token
+// each time.
 func RunSeed(t *testing.T, open func() (hsm.Token, error)) {
 	ctx := t.Context()
 	var want []byte
