@@ -9,10 +9,10 @@ import (
 	curve "gitlab.com/yawning/secp256k1-voi"
 )
 
-// Hardened is the first index whose child cannot be derived from the public key (BIP-32).
+// Hardened is the first hardened index of BIP-32. From this index on, a child key cannot be derived from the parent's public key.
 const Hardened = 1 << 31
 
-// ErrChild reports an index that has no key. That happens with a probability below 2^-127.
+// ErrChild reports that BIP-32 derivation gives no valid key for an index. That happens with a probability below 2^-127.
 var ErrChild = errors.New("k256: this index has no valid child key")
 
 // Master derives the root of a BIP-32 tree from a seed. The caller wipes the key.
@@ -25,7 +25,8 @@ func Master(seed []byte) (key *PrivateKey, chainCode [Size]byte, err error) {
 	return key, [Size]byte(sum[Size:]), err
 }
 
-// Derive follows a BIP-32 path from k and its chain code. It returns a new key even for an empty path, and the caller wipes it.
+// Derive returns the descendant of k at the given BIP-32 path, and the descendant's chain code. The result is a new key even if the path is
+// empty, and the caller must wipe it.
 func (k *PrivateKey) Derive(chainCode [Size]byte, path []uint32) (*PrivateKey, [Size]byte, error) {
 	child := new(PrivateKey)
 	child.d.Set(&k.d)
@@ -64,7 +65,7 @@ func (k *PrivateKey) add(number *[Size]byte) (valid bool) {
 	return reduced|k.d.Add(&k.d, &tweak).IsZero() == 0
 }
 
-// CompressedPublicKey returns the 33 bytes of SEC 1 §2.3.3.
+// CompressedPublicKey returns the public key as a compressed point of 33 bytes (SEC 1 §2.3.3).
 func (k *PrivateKey) CompressedPublicKey() []byte {
 	return curve.NewIdentityPoint().ScalarBaseMult(&k.d).CompressedBytes()
 }

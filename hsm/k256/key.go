@@ -37,7 +37,7 @@ func NewPrivateKey(scalar []byte) (*PrivateKey, error) {
 	return k, nil
 }
 
-// Wipe overwrites the scalar. Temporary values of the library are left to the garbage collector.
+// Wipe overwrites the private scalar. It cannot overwrite the curve library's temporary values, which are left to the garbage collector.
 func (k *PrivateKey) Wipe() { k.d.Zero() }
 
 // PublicKey returns the uncompressed point of SEC 1 §2.3.3: 0x04 ‖ x ‖ y.
@@ -45,10 +45,10 @@ func (k *PrivateKey) PublicKey() []byte {
 	return curve.NewIdentityPoint().ScalarBaseMult(&k.d).UncompressedBytes()
 }
 
-// Signature is an ECDSA signature with a low S.
+// Signature is an ECDSA signature whose S is in the lower half of the group order ("low S").
 type Signature struct {
 	R, S     [Size]byte // big endian
-	Recovery byte       // 0 to 3 (SEC 1 §4.1.6)
+	Recovery byte       // the recovery id, from 0 to 3 (SEC 1 §4.1.6)
 }
 
 // Sign makes the deterministic ECDSA signature of a digest (RFC 6979 with SHA-256).
@@ -67,14 +67,15 @@ func (k *PrivateKey) Sign(digest [Size]byte) Signature {
 			continue
 		}
 		high := s.IsGreaterThanHalfN()
-		s.ConditionalNegate(&s, high) // negating s mirrors the nonce's point, and so flips the parity of y
+		// Negating s is equivalent to negating the nonce, which flips the parity of y in the nonce's point. The recovery id reflects that.
+		s.ConditionalNegate(&s, high)
 		return Signature{R: [Size]byte(r.Bytes()), S: [Size]byte(s.Bytes()), Recovery: byte(reduced<<1 | (odd ^ high))}
 	}
 }
 
-// setNonce derives the nonce with decred's generator, which consists of HMAC and a constant-time range check. Unlike voi's generator, it
-// does not reduce the digest modulo n first. The two differ for digests of n or more, which a caller can choose, and the bytes of a
-// signature must not change.
+// setNonce derives the signature's nonce as in RFC 6979. It uses the generator of the decred library, which consists of HMAC and a
+// constant-time range check. The generator of the voi library would first reduce the digest modulo the group order n, and so give other
+// nonces for digests of n or more. A caller can choose such a digest, and the bytes of its signature must not change.
 func setNonce(nonce *curve.Scalar, secret, digest []byte, attempt uint32) {
 	drawn := decred.NonceRFC6979(secret, digest, nil, nil, attempt)
 	defer drawn.Zero()
@@ -96,5 +97,5 @@ func (s Signature) DER() []byte {
 		b.AddASN1BigInt(new(big.Int).SetBytes(s.R[:]))
 		b.AddASN1BigInt(new(big.Int).SetBytes(s.S[:]))
 	})
-	return b.BytesOrPanic() // two integers always encode
+	return b.BytesOrPanic() // encoding two integers cannot fail
 }

@@ -11,7 +11,8 @@ import (
 // errZero reports a hash that is not a valid scalar. That happens with a probability of about 2^-128 at most.
 var errZero = errors.New("k256: a hash gave no valid scalar")
 
-// Taproot returns the key that spends an output which commits to k and to no script (BIP-341, BIP-86). The caller wipes it.
+// Taproot returns the private key that spends a Taproot output with the internal key k and no script (BIP-341, BIP-86). The caller must
+// wipe the result.
 func (k *PrivateKey) Taproot() (*PrivateKey, error) {
 	output := new(PrivateKey)
 	x := withEvenY(&output.d, &k.d)
@@ -22,11 +23,11 @@ func (k *PrivateKey) Taproot() (*PrivateKey, error) {
 	return output, nil
 }
 
-// SignSchnorr makes the 64-byte signature of BIP-340. Aux should be fresh random bytes, which protect against faults and side
-// channels; the nonce is safe without them.
+// SignSchnorr makes a 64-byte Schnorr signature (BIP-340). aux should be fresh random bytes, which protect against faults and side
+// channels. The nonce is safe even if aux is not random.
 //
-// The caller must do the last step of BIP-340's signing, which is to verify the signature. guard.SignForWallet does that with the
-// key of the coin's script, and so also finds a wrong derivation, which a check with k itself would miss.
+// The caller must verify the signature, which is the last step of signing in BIP-340. guard.SignForWallet does so with the public key in
+// the script of the coin that is being spent. That also detects a wrongly derived key, which a verification with k itself would miss.
 func (k *PrivateKey) SignSchnorr(digest, aux [Size]byte) ([]byte, error) {
 	var d, nonce, s curve.Scalar
 	defer d.Zero()
@@ -49,7 +50,8 @@ func (k *PrivateKey) SignSchnorr(digest, aux [Size]byte) ([]byte, error) {
 	return append(r[:Size:Size], s.Bytes()...), nil
 }
 
-// withEvenY sets even to d or -d, whichever gives a point with an even y, and returns that point's x.
+// withEvenY sets even to the scalar d or to its negation, whichever has a public point with an even y coordinate. It returns the x
+// coordinate of that point.
 func withEvenY(even, d *curve.Scalar) []byte {
 	x, odd := curve.SplitUncompressedPoint(curve.NewIdentityPoint().ScalarBaseMult(d).UncompressedBytes())
 	even.ConditionalNegate(d, odd)
