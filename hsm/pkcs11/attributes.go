@@ -10,7 +10,7 @@ import (
 	p11 "github.com/miekg/pkcs11"
 )
 
-// refusesTemplate reports whether the device objects to an attribute.
+// refusesTemplate reports whether err means that the device has rejected an attribute in an object's template.
 func refusesTemplate(err error) bool {
 	switch codeOf(err) {
 	case p11.CKR_ATTRIBUTE_TYPE_INVALID, p11.CKR_ATTRIBUTE_VALUE_INVALID, p11.CKR_ATTRIBUTE_READ_ONLY, p11.CKR_TEMPLATE_INCONSISTENT:
@@ -19,9 +19,10 @@ func refusesTemplate(err error) bool {
 	return false
 }
 
-// generatePair runs C_GenerateKeyPair, and adds CKA_PRIVATE to the public key's template. Some devices require that attribute to be true,
-// and refuse CKA_DERIVE on a public key. Neither attribute protects anything here, so after a refusal generatePair tries the template that
-// such devices want, and remembers if it works.
+// generatePair runs C_GenerateKeyPair, and adapts the public key's template to the device. It first tries the template with CKA_PRIVATE
+// false. Some devices require CKA_PRIVATE to be true on a public key, and refuse CKA_DERIVE there. Neither attribute protects anything
+// here, so after a refusal generatePair tries again in the way that those devices require. If that works, later calls skip the first
+// attempt.
 func (l *link) generatePair(w p11.SessionHandle, mech uint, public, private template) (pub, priv p11.ObjectHandle, err error) {
 	generate := func(public template) error {
 		pub, priv, err = l.token.module.ctx.GenerateKeyPair(w, mechanism(mech), public, private)
@@ -42,13 +43,14 @@ func (t template) without(attribute uint) template {
 	return slices.DeleteFunc(slices.Clone(t), func(a *p11.Attribute) bool { return a.Type == attribute })
 }
 
-// refusedAttributes finds out which protective attributes of a master key the device refuses, because its error codes do not name them. It
-// only diagnoses a device that has failed already. It returns nil if the device also refuses a key without these attributes.
+// refusedAttributes finds out which of the attributes that protect a master key the device refuses. It tries them one at a time, because
+// the device's error codes do not name the attribute. It is used only to diagnose a device that has already failed. It returns nil if the
+// device refuses a key even without these attributes.
 func (l *link) refusedAttributes() (refused faults) {
 	restrict, release := nested(p11.CKA_UNWRAP_TEMPLATE, unwrapTemplate())
 	defer release()
 	value := make([]byte, keySize)
-	_, _ = rand.Read(value) // it never fails
+	_, _ = rand.Read(value) // rand.Read never fails
 	base := masterTemplate(labelTrial, nil, false, p11.CKK_AES).without(p11.CKA_COPYABLE).with(usage(p11.CKA_WRAP, p11.CKA_UNWRAP)...)
 	try := func(t template) error {
 		return l.administrative(func(w p11.SessionHandle) error { // closing the session destroys the key

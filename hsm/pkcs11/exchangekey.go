@@ -12,8 +12,9 @@ import (
 	p11 "github.com/miekg/pkcs11"
 )
 
-// exchangeKey is the node's key agreement key on the device. It is a P-256 pair, or a seed if the device does not reveal ECDH results. The
-// seed is an HMAC key that cannot leave the device. The private key is derived from the seed for each use, and is never stored.
+// exchangeKey is the node's key agreement key on the device. Normally it is a P-256 key pair. If the device does not reveal the results of
+// ECDH, the device holds a seed instead, which is an HMAC key that cannot leave the device. The host then derives the private key from the
+// seed for each use, and never stores it.
 type exchangeKey struct {
 	seed           bool
 	secret, public p11.ObjectHandle
@@ -26,9 +27,9 @@ func exchangeKeyOf(found map[string]p11.ObjectHandle) exchangeKey {
 	return exchangeKey{secret: found["exchange"], public: found["exchange, public"]}
 }
 
-// derivePrivateKey computes the private key from the seed, by the counter-mode KDF of SP 800-108 with the number of the candidate as its
-// context. One candidate in 2^32 is not a valid scalar, and then the next is used. Changing the input would change the keys of existing
-// nodes.
+// derivePrivateKey derives the node's P-256 private key from the seed, with the counter-mode KDF of SP 800-108. About one result in 2^32 is
+// not a valid scalar, so the KDF's context is a candidate number, which is incremented until the result is valid. The KDF's input must
+// never change, because that would change the keys of existing nodes.
 func (e exchangeKey) derivePrivateKey(m *module, w p11.SessionHandle) (*ecdh.PrivateKey, error) {
 	for candidate := range 4 {
 		input := fmt.Appendf(nil, "\x00\x00\x00\x01conclave/v1/exchange-key\x00%d\x00\x00\x01\x00", candidate)
@@ -71,7 +72,7 @@ func (e exchangeKey) agree(m *module, w p11.SessionHandle, remote *ecdh.PublicKe
 	return key.ECDH(remote)
 }
 
-// selfTest checks that the key is protected, and that it agrees with Go on a secret.
+// selfTest checks that the device protects the key, and that ECDH with the key gives the same shared secret as Go's implementation.
 func (e exchangeKey) selfTest(m *module, w p11.SessionHandle) error {
 	if err := m.isRestricted(w, e.secret); err != nil {
 		return err

@@ -16,16 +16,18 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 )
 
-// The device lets the master keys unwrap only to keys that can never be wrapped again. An export therefore needs one more object, the
-// outbound key. It is a second copy of the master key wrap-export that can only unwrap, to keys that can be wrapped but not read. The
-// master key for non-exportable keys has no such copy, so even a caller who is logged in to the device cannot extract them.
+// A key that is unwrapped with a master key can never be wrapped again; the device enforces that. An export therefore needs one more
+// object, the outbound key. It is a second copy of wrap-export, the master key that wraps exportable keys. The outbound key can only
+// unwrap, and the keys that it unwraps can be wrapped again but not read. The master key for non-exportable keys has no such copy, so even
+// a caller who is logged in to the device cannot extract those keys.
 
 var _ keyuse.Exporter = (*Token)(nil)
 
 const nameOutbound = "the outbound key"
 
-// outboundTag returns the CKA_ID of the outbound key, which has the same label as wrap-export. A release without exports treats that object
-// as a leftover of another master, and removes it.
+// outboundTag returns the CKA_ID of the outbound key, given the CKA_ID of its master. The outbound key has the same label as the master key
+// wrap-export, and differs in this id. An older release that has no exports therefore takes the outbound key for a leftover of another
+// master, and removes it.
 func outboundTag(tag []byte) []byte { return slices.Concat(tag, []byte("outbound")) }
 
 func (s *session) createOutbound(m *hsm.Master, tag []byte, keep bool) error {
@@ -47,7 +49,7 @@ func (s *session) createOutbound(m *hsm.Master, tag []byte, keep bool) error {
 	return nil
 }
 
-// adoptOutbound finds the outbound key of a stored master, if it has one.
+// adoptOutbound sets s.outbound to the outbound key that is stored on the device with the master, if there is such a key.
 func (s *session) adoptOutbound(h p11.SessionHandle, tag []byte) error {
 	found, err := s.token.module.search(h, masterSearch(labelExport).with(attr(p11.CKA_ID, outboundTag(tag))))
 	if err == nil && len(found) == 1 {
@@ -74,13 +76,15 @@ func (t *Token) Export(ctx context.Context, k hsm.WrappedKey, to hsm.Recipient) 
 	if err != nil {
 		return nil, err
 	}
-	r, err := s.unwrapKey(ctx, a, k) // material that is not a valid key of its algorithm must not be exported as such
+	// The key is first opened as for ordinary use, so that material which is not a valid key of its algorithm is not exported.
+	r, err := s.unwrapKey(ctx, a, k)
 	if err != nil {
 		return nil, s.link.fault(err)
 	}
 	r.release()
 	var wrapped []byte
-	err = s.link.administrative(func(w p11.SessionHandle) error { // closing the session destroys the temporary objects on every path
+	// Closing this short-lived session destroys the export's temporary objects, whether or not the export succeeds.
+	err = s.link.administrative(func(w p11.SessionHandle) error {
 		return s.link.withRoom(w, func(w p11.SessionHandle) (err error) {
 			wrapped, err = s.wrapOut(w, a, k.Blob, exportWrapping{to.RSA(), hash, to.Form().Direct()})
 			return err
@@ -92,7 +96,8 @@ func (t *Token) Export(ctx context.Context, k hsm.WrappedKey, to hsm.Recipient) 
 	return wrapped, nil
 }
 
-// exportHash returns the OAEP hash of the recipient's form, or hsm.ErrUnsupported if this session cannot produce that form.
+// exportHash returns the OAEP hash to use for the wrapping form that the recipient asks for. It returns hsm.ErrUnsupported if this session
+// cannot export in that form.
 func (s *session) exportHash(a *algorithm, to hsm.Recipient) (hash oaepHash, err error) {
 	form := to.Form()
 	if form == "" {
@@ -121,14 +126,15 @@ type exportWrapping struct {
 	direct bool // OAEP encrypts the key itself, without a temporary AES key
 }
 
-// wrapOut unwraps the key in blob, which is under wrap-export, and wraps it to the recipient.
+// wrapOut exports a key inside the device. It unwraps blob, which is wrapped under the master key wrap-export, and wraps the key again for
+// the recipient's public key.
 func (s *session) wrapOut(w p11.SessionHandle, a *algorithm, blob []byte, to exportWrapping) (wrapped []byte, err error) {
 	m, pad := s.token.module, s.link.pad
 	var object, recipient, kek p11.ObjectHandle
 	defer func() { err = errors.Join(err, m.destroyTransit(w, object, recipient, kek)) }()
 	made := func(call string, into *p11.ObjectHandle, create func() (p11.ObjectHandle, error)) error {
 		o, err := create()
-		if err == nil { // a module may leave anything in the handle of a failed call
+		if err == nil { // after a failed call, the returned handle may hold any value
 			*into = o
 		}
 		return check(call, err)
@@ -172,8 +178,8 @@ func recipientTemplate(public *rsa.PublicKey) template {
 	}
 }
 
-// temporaryTemplate returns the template of the temporary AES key between the two layers of wrapping. That key can only
-// wrap and be wrapped.
+// temporaryTemplate returns the template of an export's temporary AES key. That key wraps the exported key, and is itself wrapped with
+// RSA-OAEP. The template allows no other use.
 func temporaryTemplate(pad keyWrap) template {
 	return template{
 		attr(p11.CKA_CLASS, p11.CKO_SECRET_KEY), attr(p11.CKA_KEY_TYPE, p11.CKK_AES), attr(p11.CKA_VALUE_LEN, keySize),

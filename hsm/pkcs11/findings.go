@@ -17,21 +17,21 @@ type Findings struct {
 	ExportForms      []string `json:"export_forms"`
 	IV               string   `json:"gcm_iv"`
 	OpensLongIV      bool     `json:"gcm_opens_16_byte_iv"`
-	MaxBytes         int      `json:"gcm_max_bytes"` // of plaintext and associated data together
+	MaxBytes         int      `json:"gcm_max_bytes"` // the limit on plaintext and associated data together
 	MaxAADBytes      int      `json:"gcm_max_aad_bytes"`
 	StrictPublicKeys bool     `json:"strict_public_keys"`
-	ExchangeKey      string   `json:"exchange_key"` // "device" or "software"
+	ExchangeKey      string   `json:"exchange_key"` // where ECDH is computed: "device" or "software"
 	Checks           []Check  `json:"checks"`
 }
 
-// Check is the result of trying one thing that a node does with its device.
+// Check is the result of testing one operation that a node needs from its device.
 type Check struct {
 	Name   string `json:"check"`
 	Passed bool   `json:"passed"`
 	Error  string `json:"error"`
 }
 
-// Err returns ErrModule with the checks that failed, or nil.
+// Err returns an ErrModule that lists the failed checks, or nil if all checks passed.
 func (f Findings) Err() error {
 	var failed []string
 	for _, c := range f.Checks {

@@ -20,15 +20,17 @@ const (
 	ivAppended              // the caller passes no IV, and the device appends its IV after the tag
 )
 
-// ivRule is one convention for the IV of an encryption. Under every rule, decryption takes the IV from the caller.
+// ivRule describes one way in which devices handle the IV of an AES-GCM encryption. Decryption does not vary: the caller always passes the
+// IV.
 type ivRule struct {
 	name   string
 	source ivSource
-	size   int // bytes
-	bits   int // ulIvBits
+	size   int // the IV's length in bytes
+	bits   int // the value to pass as ulIvBits in the GCM parameters
 }
 
-// ivRules are tried in this order. A long IV comes last, because it needs its own ciphertext format.
+// ivRules lists the known ways of handling the IV, in the order in which they are tried on a device. The 16-byte IV comes last, because it
+// needs a ciphertext format of its own.
 var ivRules = []ivRule{
 	{"12 bytes, chosen by the caller", ivFromCaller, nonceSize, 96},
 	{"12 bytes, written to the parameters by the device", ivInParameters, nonceSize, 96}, // AWS CloudHSM
@@ -36,8 +38,8 @@ var ivRules = []ivRule{
 	{"16 bytes, appended by the device", ivAppended, hsm.LongNonceSize, 0},               // Luna in FIPS mode
 }
 
-// encrypt returns nonce ‖ ciphertext ‖ tag, with a tag of the given length in bytes. The device generates the nonce under every rule
-// (SP 800-38D §8.2.2).
+// encrypt encrypts with AES-GCM, and returns nonce ‖ ciphertext ‖ tag. The argument tag is the tag's length in bytes. The nonce always
+// comes from the device's random generator, even if the host has to pass it as a parameter (SP 800-38D §8.2.2).
 func (l *link) encrypt(w p11.SessionHandle, key p11.ObjectHandle, plaintext, aad []byte, tag int) ([]byte, error) {
 	m, size := l.token.module, l.iv.size+len(plaintext)+tag
 	nonce := make([]byte, l.iv.size, size+hsm.LongNonceSize)
@@ -58,14 +60,16 @@ func (l *link) encrypt(w p11.SessionHandle, key p11.ObjectHandle, plaintext, aad
 		return nil, fmt.Errorf("%w: CKM_AES_GCM returned %d bytes instead of %d", hsm.ErrDevice, len(out)-len(nonce), want-len(nonce))
 	}
 	copy(nonce, out[size:])
-	// A device whose policy changes may start to use our zeros as the IV. Two such ciphertexts would reveal the authentication key.
+	// If a device's policy changes, it may stop generating the IV and use the zeros that were passed as a placeholder. Two ciphertexts with
+	// the same IV would reveal GCM's authentication key.
 	if bytes.Count(nonce, []byte{0}) == len(nonce) {
 		return nil, fmt.Errorf("%w: CKM_AES_GCM: the device did not generate an IV", hsm.ErrDevice)
 	}
 	return out[:size], nil
 }
 
-// decrypt opens nonce ‖ ciphertext ‖ tag, given the lengths of the nonce and the tag. The caller has checked that sealed holds both.
+// decrypt decrypts sealed, which is nonce ‖ ciphertext ‖ tag. The arguments nonce and tag are lengths in bytes. The caller must have
+// checked that sealed is long enough for both.
 func (l *link) decrypt(w p11.SessionHandle, key p11.ObjectHandle, sealed, aad []byte, nonce, tag int) ([]byte, error) {
 	p := gcmParameters{iv: sealed[:nonce], ivBits: 8 * nonce, aad: aad, tag: tag}
 	out := make([]byte, 0, len(sealed)-nonce) // the device may want room for the tag too

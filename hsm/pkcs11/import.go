@@ -25,14 +25,16 @@ import (
 
 var _ hsm.Importer = (*Token)(nil)
 
-// importBits gives an import key 128 bits of strength (SP 800-57 Part 1 §5.6.1), as on the soft token.
+// importBits is the size of an RSA import key. It gives 128 bits of security (SP 800-57 Part 1 §5.6.1), and is the same as on the soft
+// token.
 const importBits = 3072
 
-// importSession owns the import keys of a master session, and every temporary object of an import. It is not the master session itself,
-// because generating an RSA key takes seconds, during which no key could be opened.
+// importSession is a separate PKCS #11 session that owns the import keys and every temporary object of an import. Each master session has
+// one. Imports do not use the master session itself, because generating an RSA key takes seconds, and no other key could be opened during
+// that time.
 type importSession struct {
 	mu     sync.Mutex
-	handle p11.SessionHandle // 0 until the first import key
+	handle p11.SessionHandle // 0 until the first import key is generated
 }
 
 func (i *importSession) with(l *link, f func(p11.SessionHandle) error) (err error) {
@@ -55,7 +57,8 @@ func (i *importSession) close(l *link) {
 	}
 }
 
-// importKey is a one-time RSA key for an import. It is registered as a drain.Copy of the master session, so that sealing destroys it.
+// importKey is an RSA key that is used for a single import. It is registered with the master session as a drain.Copy, so that sealing the
+// token destroys it.
 type importKey struct {
 	hsm.Redacted
 	*drain.Copy
@@ -95,8 +98,8 @@ func (t *Token) NewImportKey(ctx context.Context, form hsm.Form) (hsm.ImportKey,
 	return k, nil
 }
 
-// unwrapOnlyTemplate returns the template that an import key imposes on the temporary AES key. An AES key that could decrypt, or be read,
-// would reveal the imported material.
+// unwrapOnlyTemplate returns the attributes that an import key forces on the temporary AES key that it unwraps. They allow the AES key only
+// to unwrap. If that key could decrypt or be read, it would reveal the imported key material.
 func unwrapOnlyTemplate() template {
 	return template{attr(p11.CKA_SENSITIVE, true), attr(p11.CKA_EXTRACTABLE, false)}.with(usage(p11.CKA_UNWRAP)...)
 }
@@ -111,9 +114,9 @@ func (l *link) newOneTimePair(w p11.SessionHandle, bits int) (*importPair, error
 func (k *importKey) destroy() {
 	s := k.session
 	if s.link.lost.Load() != nil {
-		return // the object was lost too
+		return // the device was lost, and the key with it
 	}
-	_ = s.imports.with(s.link, func(w p11.SessionHandle) error { // the session is open, so this cannot fail
+	_ = s.imports.with(s.link, func(w p11.SessionHandle) error { // the session is already open, so this cannot fail
 		s.destroyOn(w, k.pair.private)
 		return nil
 	})
@@ -155,8 +158,8 @@ func (k *importKey) Import(ctx context.Context, b hsm.Binding, wrapped []byte) (
 	return out, nil
 }
 
-// wrapUnderMaster wraps the imported material under the master, and then unwraps the result as every node will. For a key pair, that proves
-// that the private key matches the public key.
+// wrapUnderMaster wraps the imported key material under the master key. It then tests the result by unwrapping it, as every node will. For
+// a key pair, this test also proves that the private key matches the public key.
 func (k *importKey) wrapUnderMaster(ctx context.Context, b hsm.Binding, imported []byte) (out hsm.WrappedKey, err error) {
 	s := k.session
 	a, err := lookup(b.Algorithm)
@@ -167,7 +170,7 @@ func (k *importKey) wrapUnderMaster(ctx context.Context, b hsm.Binding, imported
 		return out, err
 	}
 	b.Generation = s.info.Generation
-	wrapped, spki, _ := hsm.CutPublicKey(imported) // NeedsPublicKey has parsed it
+	wrapped, spki, _ := hsm.CutPublicKey(imported) // this cannot fail, because NeedsPublicKey has parsed the same bytes
 	if n := len(wrapped) - k.pair.public.Size(); len(imported) > hsm.MaxImport || n < 16 || n%8 != 0 {
 		return out, hsm.NotUnwrapped(k.Form())
 	}
@@ -192,11 +195,12 @@ func (k *importKey) wrapUnderMaster(ctx context.Context, b hsm.Binding, imported
 		return out, err
 	}
 	r.release()
-	return out, cmp.Or(s.checkMaster(ctx, false), s.checkMaster(ctx, true)) // a secret's alias depends on the other wrap key
+	// Both of the master's wrap keys are checked. One has wrapped the key, and the other was used to compute a secret key's alias.
+	return out, cmp.Or(s.checkMaster(ctx, false), s.checkMaster(ctx, true))
 }
 
-// explainRefusal turns every refusal by the device into the same error, because the device's codes do not tell a damaged wrapping from a
-// wrong key.
+// explainRefusal returns the same error for every way in which the device can refuse imported material. The device's error codes do not
+// distinguish a damaged wrapping from a wrong key, so the message names both causes.
 func (k *importKey) explainRefusal(a *algorithm, err error) error {
 	if isTransient(err) || errors.Is(err, ErrModule) {
 		return err
@@ -209,7 +213,8 @@ func (k *importKey) explainRefusal(a *algorithm, err error) error {
 	return fmt.Errorf("%w, which the first line of the import key's file names; or %s", hsm.NotUnwrapped(k.Form()), cause)
 }
 
-// withImported unwraps both layers of wrapped, and lends the key to f. It destroys the key and the temporary AES key on every path.
+// withImported unwraps an imported key inside the device, and calls f with the key's handle. It first unwraps the temporary AES key with
+// RSA-OAEP, and then the imported key with that AES key. It always destroys both keys before it returns.
 func (l *link) withImported(w p11.SessionHandle, pair *importPair, a *algorithm, wrapped []byte,
 	f func(p11.ObjectHandle) error) (err error) {
 	m, size := l.token.module, pair.public.Size()
@@ -235,17 +240,19 @@ func (l *link) withImported(w p11.SessionHandle, pair *importPair, a *algorithm,
 	return f(object)
 }
 
-// wrapImported fills in k's blob. It also fills in the alias of a secret key, or a missing public key, which it reads from the device.
+// wrapImported wraps an imported key under the master, and stores the result in k.Blob. For a secret key, it also computes k.Alias. For a
+// key pair that was imported without its public key, it reads the public key from the device.
 func (s *session) wrapImported(w p11.SessionHandle, a *algorithm, object p11.ObjectHandle, k *hsm.WrappedKey) (err error) {
 	m := s.token.module
 	if k.Blob, err = m.wrap(w, s.link.pad.number, s.kek(k.Binding.Exportable), object); err != nil {
 		return err
 	}
-	k.MAC = make([]byte, macSize) // the caller computes it
+	k.MAC = make([]byte, macSize) // a placeholder; the caller computes the MAC
 	switch {
 	case !a.isPair():
 		other, err := m.wrap(w, s.link.pad.number, s.kek(!k.Binding.Exportable), object)
-		defer clear(other) // a non-exportable secret that is wrapped under the export key could be exported
+		// This blob must not be kept. For a non-exportable secret it is wrapped under the export key, so it would allow an export.
+		defer clear(other)
 		alias := sha256.Sum256(other)
 		k.Alias = alias[:]
 		return err

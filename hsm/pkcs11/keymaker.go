@@ -9,11 +9,12 @@ import (
 	p11 "github.com/miekg/pkcs11"
 )
 
-// keyMaker generates a node's own keys. Rehearse uses the same templates, but creates session objects.
+// keyMaker generates a node's own keys on the device. Rehearse uses it too, with the same templates, but creates temporary session objects
+// instead of stored keys.
 type keyMaker struct {
 	*link
 	session p11.SessionHandle
-	stored  bool // CKA_TOKEN
+	stored  bool // the value of CKA_TOKEN: whether the keys outlive the session
 	made    []p11.ObjectHandle
 }
 
@@ -64,10 +65,12 @@ func (k *keyMaker) makeStorageKey(epoch uint32) (p11.ObjectHandle, error) {
 	return k.makeSecret(labelStorage, p11.CKK_AES, p11.CKM_AES_KEY_GEN, p11.CKM_AES_GCM, usage(p11.CKA_ENCRYPT, p11.CKA_DECRYPT).with(id))
 }
 
-// makeExchangeKey makes a pair if the device's ECDH is usable, and otherwise a seed.
+// makeExchangeKey creates the node's key agreement key. It creates a P-256 key pair if the device's ECDH is usable, and otherwise a seed
+// from which the host derives the private key.
 func (k *keyMaker) makeExchangeKey() (e exchangeKey, err error) {
 	if err = k.tryECDH(); err != nil && !isTransient(err) {
-		err = k.tryECDH() // the choice is permanent, so a single failure does not decide it
+		// The choice between a key pair and a seed is permanent, so ECDH gets a second try before it is given up.
+		err = k.tryECDH()
 	}
 	if err == nil {
 		return k.makeExchangePair()

@@ -14,18 +14,22 @@ import (
 // pinFlags are the flags by which a token reports wrong PINs.
 const pinFlags = p11.CKF_USER_PIN_COUNT_LOW | p11.CKF_USER_PIN_FINAL_TRY | p11.CKF_SO_PIN_COUNT_LOW | p11.CKF_SO_PIN_FINAL_TRY
 
-// errPINChanged is the answer to every use of an open token's PIN after the device has refused it.
+// errPINChanged is returned once the device has refused the PIN that opened the token. Every later operation that needs the PIN gets this
+// error.
 var errPINChanged = fmt.Errorf("%w: it was changed by another program; restart the node with the current PIN", hsm.ErrPIN)
 
-// tokenName identifies a token to Attempts. Some modules give all tokens the same serial number.
+// tokenName returns the name under which Attempts records a token's logins. The name includes the label, because some modules give all
+// their tokens the same serial number.
 func tokenName(token p11.TokenInfo) string {
 	return trim(token.Label) + "\x00" + trim(token.SerialNumber)
 }
 
-// firstLogin logs in with a PIN that the token has not accepted from this caller yet, unless opt.Attempts forbids the attempt.
+// firstLogin logs in with a PIN that is not yet known to be right. If opt.Attempts is set, it may forbid the login, to keep the token from
+// being locked.
 func (m *module) firstLogin(opt Options, s *starting, slot slotOf, session p11.SessionHandle, user uint, pin []byte) error {
 	login := func() (Verdict, error) {
-		if err := s.proceed(); err != nil { // checked this late because Attempts may have waited for another process
+		// Check just before the login that the caller is still waiting, because Attempts may have been delayed by another process.
+		if err := s.proceed(); err != nil {
 			return NotChecked, err
 		}
 		return m.loginWithVerdict(slot, session, user, pin)
@@ -37,7 +41,8 @@ func (m *module) firstLogin(opt Options, s *starting, slot slotOf, session p11.S
 	return err
 }
 
-// loginWithVerdict logs in, and returns what the outcome means for the device's count of wrong PINs. It is the only caller of C_Login.
+// loginWithVerdict logs in, and returns a Verdict that says whether the device has counted a wrong PIN. Every call of C_Login goes through
+// this function.
 func (m *module) loginWithVerdict(slot slotOf, session p11.SessionHandle, user uint, pin []byte) (Verdict, error) {
 	err := m.login(session, user, pin)
 	if err == nil {
@@ -49,12 +54,14 @@ func (m *module) loginWithVerdict(slot slotOf, session p11.SessionHandle, user u
 	}
 	explained := pinError(err, flags)
 	switch code := codeOf(err); {
-	case flags&^slot.token.Flags&pinFlags != 0: // the device has counted a wrong PIN, whatever code it returned
+	case flags&^slot.token.Flags&pinFlags != 0:
+		// The token has newly set a flag for wrong PINs, so it has counted this login, whatever error code it returned.
 		if !errors.Is(explained, hsm.ErrPIN) {
 			explained = fmt.Errorf("%w: %w%s", hsm.ErrPIN, err, pinWarning(flags))
 		}
 		return Refused, explained
-	case code == p11.CKR_PIN_LOCKED: // the PIN may be right: a TPM's lockout has other causes too, and ends by itself
+	case code == p11.CKR_PIN_LOCKED:
+		// The PIN may still be right. A TPM also locks itself for other reasons, and unlocks after a while.
 		return Unclear, explained
 	case errors.Is(explained, hsm.ErrPIN):
 		return Refused, explained
@@ -64,7 +71,7 @@ func (m *module) loginWithVerdict(slot slotOf, session p11.SessionHandle, user u
 	return Unclear, explained
 }
 
-// loginAgain logs in to a device that has come back, with the PIN that opened the token.
+// loginAgain logs in to a device that was lost and is reachable again. It uses the PIN that opened the token.
 func (t *Token) loginAgain(slot slotOf, session p11.SessionHandle, pin []byte) error {
 	if t.pinRefused.Load() {
 		return errPINChanged
@@ -76,7 +83,8 @@ func (t *Token) loginAgain(slot slotOf, session p11.SessionHandle, pin []byte) e
 	return err
 }
 
-// noteRefusal keeps this process and the next from retrying the PIN that opened the token, because retries could lock the token.
+// noteRefusal records that the device has refused the PIN that opened the token. Neither this process nor a restarted process then tries
+// that PIN again, because retries could lock the token.
 func (t *Token) noteRefusal(token p11.TokenInfo) {
 	t.pinRefused.Store(true)
 	if t.opt.Attempts != nil {

@@ -17,24 +17,26 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-// minGCMLimit is the smallest limit at which AES keys are offered, in bytes: enough for a data key with an ordinary context.
+// minGCMLimit is the smallest AES-GCM input, in bytes, that a device must accept for AES keys to be offered on it. That size is enough to
+// encrypt a data key with an ordinary context.
 const minGCMLimit = 1024
 
 const probeMessage = "conclave/v1/probe"
 
-// gcmTrial holds a temporary AES key that both the device and Go have. Each attempt uses a new session, because a refused
-// call may leave its operation active.
+// gcmTrial tests a device's AES-GCM against Go's, with a temporary key that both of them have. Each attempt uses a new session, because a
+// refused call may leave its operation active in the session.
 type gcmTrial struct {
 	*link
 	key   p11.ObjectHandle
 	block cipher.Block
 }
 
-// learnGCM finds the device's rule for IVs and, when the token is opened, its size limits.
+// learnGCM finds out how the device handles the IV of AES-GCM. When the token is first opened, it also measures the largest inputs that the
+// device accepts.
 func (l *link) learnGCM(w p11.SessionHandle) (err error) {
 	t, value := l.token, make([]byte, keySize)
 	defer clear(value)
-	_, _ = rand.Read(value) // it never fails
+	_, _ = rand.Read(value) // rand.Read never fails
 	g := gcmTrial{link: l}
 	if g.block, err = aes.NewCipher(value); err != nil {
 		return err
@@ -57,7 +59,8 @@ func (l *link) learnGCM(w p11.SessionHandle) (err error) {
 		t.info.GCM, err = g.measure()
 		return err
 	}
-	if before := t.info.GCM.NonceSize(); before != l.iv.size { // callers choose the ciphertext format by Info
+	// The IV's size must not change while the token is open, because callers choose the ciphertext format from the token's Info.
+	if before := t.info.GCM.NonceSize(); before != l.iv.size {
 		return fmt.Errorf("the IVs of CKM_AES_GCM have changed from %d to %d bytes", before, l.iv.size)
 	}
 	return nil
@@ -72,7 +75,7 @@ func (g gcmTrial) findRule() error {
 		}
 		refusals = append(refusals, fmt.Errorf("%s: %w", g.iv.name, err))
 	}
-	g.iv = ivRules[0] // for the remaining tests
+	g.iv = ivRules[0] // no rule works, but the remaining tests need one to be set
 	return fmt.Errorf("CKM_AES_GCM works with no known kind of IV: %w", refusals)
 }
 
@@ -87,7 +90,8 @@ func (g gcmTrial) expectedCiphertext(nonce []byte) (sealed []byte, err error) {
 	return sealed, err
 }
 
-// checkEncryption checks that two encryptions under the link's rule agree with Go, and differ from each other.
+// checkEncryption encrypts the same message twice on the device, with the IV rule that is being tried. Each ciphertext must match Go's for
+// the same IV, and the two ciphertexts must differ.
 func (g gcmTrial) checkEncryption(w p11.SessionHandle) error {
 	var last []byte
 	for range 2 {
@@ -109,7 +113,8 @@ func (g gcmTrial) checkEncryption(w p11.SessionHandle) error {
 	return nil
 }
 
-// checkDecryption checks that the device opens Go's ciphertext with a nonce of the given size, and refuses it with a changed tag.
+// checkDecryption checks that the device decrypts a ciphertext that Go has made with a nonce of the given size. It also checks that the
+// device refuses the ciphertext once its tag is altered.
 func (g gcmTrial) checkDecryption(nonce int) error {
 	sealed, err := g.expectedCiphertext([]byte(probeMessage)[:nonce])
 	if err != nil {
@@ -131,8 +136,8 @@ func (g gcmTrial) checkDecryption(nonce int) error {
 	})
 }
 
-// measure finds the size limits by bisection. They have to be known in advance: a device may refuse a large message with a code that
-// otherwise means a changed ciphertext, or a lost device.
+// measure finds, by bisection, the largest inputs that the device's AES-GCM accepts. The limits must be known in advance, because a device
+// may refuse a large message with an error code that otherwise means a tampered ciphertext or a lost device.
 func (g gcmTrial) measure() (hsm.GCM, error) {
 	try := func(plaintext, aad int) (err error) {
 		for range 2 { // a single failure may be transient
@@ -148,7 +153,8 @@ func (g gcmTrial) measure() (hsm.GCM, error) {
 	}
 	found.Limit = max(1, sort.Search(hsm.MaxMessage, func(n int) bool { return try(n+1, 0) != nil }))
 	found.AADLimit = sort.Search(min(hsm.MaxAAD, found.Limit), func(n int) bool { return try(found.Limit-n-1, n+1) != nil })
-	if err := try(found.Limit, 0); err != nil { // the failures had another cause than size
+	// If the device fails even at the limit that was found, the earlier failures were not caused by size.
+	if err := try(found.Limit, 0); err != nil {
 		return found, fmt.Errorf("CKM_AES_GCM: %w", err)
 	}
 	return found, nil

@@ -21,10 +21,11 @@ import (
 // oaepSupport records which OAEP hashes the device supports for imports (in) and for exports (out).
 type oaepSupport struct{ in, out oaepTrials }
 
-// oaepTrials holds the outcome of the trial of each of oaepHashes. The outcome is nil if the hash works.
+// oaepTrials holds one test result for each hash in oaepHashes, in the same order. A result is nil if OAEP with that hash works on the
+// device.
 type oaepTrials []error
 
-// forms lists the forms that work, the best first.
+// forms returns the names of the wrapping forms that work on the device, the best first. formOf gives the form for an OAEP hash.
 func (trials oaepTrials) forms(formOf func(oaepHash) hsm.Form) []string {
 	forms := []string{}
 	for i, err := range trials {
@@ -46,8 +47,8 @@ func (h oaepHash) direct() hsm.Form {
 	return hsm.FormOAEP
 }
 
-// find returns the hash of the given form if that form works, or the best working hash if the form is empty. The error says what the device
-// lacks, and which form works.
+// find returns the OAEP hash of the given wrapping form, if that form works on the device. If form is empty, it returns the best hash that
+// works. Otherwise the error says what the device lacks, and names a form that does work, if any.
 func (trials oaepTrials) find(form hsm.Form) (oaepHash, error) {
 	return trials.findAmong(oaepHash.withAES, form)
 }
@@ -59,7 +60,8 @@ func (trials oaepTrials) findAmong(formOf func(oaepHash) hsm.Form, form hsm.Form
 		case form != "" && form != formOf(hash):
 		case err == nil:
 			return hash, nil
-		default: // %v: the device's answer at the probe says nothing about the present call
+		default:
+			// The error is formatted with %v and not wrapped. It dates from the probe, and says nothing about the present call.
 			missing = append(missing, fmt.Errorf("CKM_RSA_PKCS_OAEP with %s: %v", hash.name, err)) //nolint:errorlint // see above
 		}
 	}
@@ -72,8 +74,8 @@ func (trials oaepTrials) findAmong(formOf func(oaepHash) hsm.Form, form hsm.Form
 	return oaepHash{}, missing
 }
 
-// probeOAEP imports and exports a known secret with each hash. It generates an RSA key, so it runs once in a process for each model.
-// An error means that the device could not be tried.
+// probeOAEP finds out which OAEP hashes the device supports, by importing and exporting a known secret with each hash. The probe has to
+// generate an RSA key, so the process caches a successful result for each device model. An error means that the probe itself could not run.
 func (s *session) probeOAEP() (oaepSupport, error) {
 	m, model := s.token.module, s.token.info.Model
 	m.rsa.mu.Lock()
@@ -86,7 +88,7 @@ func (s *session) probeOAEP() (oaepSupport, error) {
 		return oaepSupport{}, err
 	}
 	var found oaepSupport
-	err = s.link.administrative(func(w p11.SessionHandle) error { // closing the session destroys the pair
+	err = s.link.administrative(func(w p11.SessionHandle) error { // closing the session destroys the RSA key pair
 		pair, noPair := s.link.newOneTimePair(w, smallestRSA)
 		for _, hash := range oaepHashes {
 			in := noPair
@@ -102,7 +104,8 @@ func (s *session) probeOAEP() (oaepSupport, error) {
 		}
 		return nil
 	})
-	if err == nil && slices.Contains(found.in, nil) && slices.Contains(found.out, nil) { // a failure may be temporary, so it is not cached
+	// The result is cached only if both import and export work with some hash, because a failure may be temporary.
+	if err == nil && slices.Contains(found.in, nil) && slices.Contains(found.out, nil) {
 		if m.rsa.oaep == nil {
 			m.rsa.oaep = make(map[string]oaepSupport)
 		}
@@ -111,7 +114,8 @@ func (s *session) probeOAEP() (oaepSupport, error) {
 	return found, err
 }
 
-// oaepTrial holds a secret that Go knows, the secret's blob under the probing master's wrap-export, and a recipient's key.
+// oaepTrial holds the test data for probing a device's RSA-OAEP. secret is a random AES key that the host knows. blob is that secret
+// wrapped under the test master's key for exportable keys (wrap-export). recipient is the RSA key to which the secret is exported.
 type oaepTrial struct {
 	*session
 	algorithm    *algorithm
@@ -121,7 +125,7 @@ type oaepTrial struct {
 
 func (s *session) newOAEPTrial() (t oaepTrial, err error) {
 	t = oaepTrial{session: s, secret: make([]byte, keySize)}
-	_, _ = rand.Read(t.secret) // it never fails
+	_, _ = rand.Read(t.secret) // rand.Read never fails
 	if t.algorithm, err = lookup(hsm.AES256GCM); err != nil {
 		return t, err
 	}
@@ -139,7 +143,8 @@ func (s *session) newOAEPTrial() (t oaepTrial, err error) {
 
 var errOtherKey = errors.New("the result is another key")
 
-// tryImport checks that the device imports the secret, and that it refuses to unwrap the temporary AES key into a readable object.
+// tryImport checks that the device imports the test secret correctly. It also checks that the device refuses to unwrap the import's
+// temporary AES key into a readable object, which would reveal the secret.
 func (t oaepTrial) tryImport(w p11.SessionHandle, pair *importPair) error {
 	wrap := keywrap.WrapRSA
 	if pair.oaep.form == hsm.FormRSASHA1 {

@@ -14,9 +14,10 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-// Rehearse tries what a node needs beyond the tests at startup: the node's own keys, the cluster's CA key and a master rotation. If
-// persistent is set, it also tries the record of a stored master. It creates only session objects, and changes neither the open master nor
-// the stored master. A failed check is reported in the findings; an error means that the device could not be tried.
+// Rehearse tests whether a node can run on the device. It covers what the tests at startup do not: the node's own keys, the cluster's CA
+// key and a master rotation. If persistent is set, it also tests the data object that describes a stored master. Rehearse creates only
+// session objects, and changes neither the open master nor the stored master. A failed check is reported in the Findings. An error means
+// that the checks could not run.
 func (t *Token) Rehearse(ctx context.Context, persistent bool) (Findings, error) {
 	l, err := t.begin()
 	if err != nil {
@@ -60,7 +61,8 @@ func (t *Token) Rehearse(ctx context.Context, persistent bool) (Findings, error)
 				c.Passed, c.Error = false, err.Error()
 			}
 			f.Checks = append(f.Checks, c)
-			if t.identity != nil { // the node's real keys already occupy their share of the device's memory
+			// If the node already has its real keys, they occupy device memory. Keeping the test keys too would need that memory twice.
+			if t.identity != nil {
 				k.discard()
 			}
 		}
@@ -100,7 +102,8 @@ func (k *keyMaker) rehearseIdentity() error {
 	return k.token.module.possesses(k.session, a, private, spki)
 }
 
-// rehearseExchange tests the node's existing exchange key if there is one, because the choice of pair or seed is fixed at creation.
+// rehearseExchange tests the node's key agreement key. It uses the existing key if there is one, because the choice between a key pair and
+// a seed was fixed when that key was created. Otherwise it creates a temporary key.
 func (k *keyMaker) rehearseExchange(f *Findings) (err error) {
 	e := k.exchange
 	if k.token.exchange == nil {
@@ -134,13 +137,14 @@ func (k *keyMaker) rehearseStorage() error {
 	return err
 }
 
-// rehearseRecord searches for a stored master, as every unsealing does. The import of a master is tested at startup.
+// rehearseRecord tests the search for a stored master's record, which every unsealing performs. If persistent is set, it also creates such
+// a record and reads it back. It does not test the import of a master, because the tests at startup do.
 func (k *keyMaker) rehearseRecord(persistent bool) error {
 	m := k.token.module
 	if _, err := m.records(k.session); err != nil || !persistent {
 		return err
 	}
-	o, err := m.create(k.session, recordTemplate(&record{MAC: make([]byte, maxRecord/2)}, false)) // larger than a real record
+	o, err := m.create(k.session, recordTemplate(&record{MAC: make([]byte, maxRecord/2)}, false)) // this record is larger than a real one
 	if err == nil {
 		k.made = append(k.made, o)
 		_, err = m.attribute(k.session, o, p11.CKA_VALUE)
@@ -151,7 +155,8 @@ func (k *keyMaker) rehearseRecord(persistent bool) error {
 	return nil
 }
 
-// rehearseRotation moves a key of each usable algorithm to a new master, and opens it there. A node needs the most objects at that time.
+// rehearseRotation tests a master rotation. It rewraps a key of each usable algorithm under a new master, and opens the key with that
+// master. A rotation is when a node needs the most objects on the device.
 func (l *link) rehearseRotation(ctx context.Context) error {
 	from, err := probeMaster(1)
 	if err != nil {

@@ -16,25 +16,25 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-// resident is the device object behind a working copy. When the device is full, idle objects are evicted, and each is unwrapped again at
-// its next use. The holder of the working copy does not notice.
+// resident is the object in the device that backs an open key (a working copy). When the device is full, idle objects are evicted, and an
+// evicted key is unwrapped again at its next use. The holder of the open key does not notice.
 type resident struct {
 	session *session
 	unwrap  func() (p11.ObjectHandle, error)
-	used    atomic.Uint64 // residents.clock at the last use
+	used    atomic.Uint64 // the value of residents.clock when the key was last used
 
 	mu     sync.RWMutex     // held while object is in use, because devices reuse the handle of a destroyed object
-	object p11.ObjectHandle // 0 while it is not in the device
+	object p11.ObjectHandle // 0 while the key is not in the device
 }
 
-// residents tracks the objects of a link that are in the device now.
+// residents tracks the open keys that currently have an object in the device, so that idle keys can be evicted. Each link has its own set.
 type residents struct {
 	clock  atomic.Uint64
 	set    sync.Map // its keys are *resident
 	warned atomic.Bool
 }
 
-// whilePinned runs f while r.object is valid.
+// whilePinned runs f, and keeps r.object from being evicted until f returns. If the key is not in the device, it is unwrapped first.
 func (r *resident) whilePinned(f func() error) error {
 	all := &r.session.link.residents
 	r.used.Store(all.clock.Add(1))
@@ -44,7 +44,8 @@ func (r *resident) whilePinned(f func() error) error {
 		return f()
 	}
 	r.mu.RUnlock()
-	r.mu.Lock() // held during f too, or the object could be evicted before its first use
+	// The lock stays held while f runs. Otherwise the newly unwrapped object could be evicted before its first use.
+	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.object == 0 {
 		object, err := r.unwrap()
@@ -57,7 +58,8 @@ func (r *resident) whilePinned(f func() error) error {
 	return f()
 }
 
-// with runs f on a worker session while r.object is valid. The object is not pinned while the caller waits for a session.
+// with runs f on a worker session, and keeps r.object in the device until f returns. The object can still be evicted while the caller is
+// waiting for a session.
 func (r *resident) with(ctx context.Context, f func(p11.SessionHandle) error) error {
 	return r.session.link.pool.with(ctx, func(w p11.SessionHandle) error {
 		return r.whilePinned(func() error { return f(w) })
@@ -67,9 +69,9 @@ func (r *resident) with(ctx context.Context, f func(p11.SessionHandle) error) er
 // release destroys the object after its last use.
 func (r *resident) release() {
 	if r.session.link.lost.Load() != nil {
-		return // the object was lost too
+		return // the device was lost, and the object with it
 	}
-	_ = r.session.own(func(w p11.SessionHandle) error { // it cannot fail
+	_ = r.session.own(func(w p11.SessionHandle) error { // this call cannot fail
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.remove(w)
@@ -102,7 +104,8 @@ func (r *resident) remove(w p11.SessionHandle) bool {
 	return true
 }
 
-// evict removes the least recently used idle objects: an eighth of all at try 0, and twice as many at each further try.
+// evict frees device memory by removing the least recently used idle objects, and returns how many it removed. If try is 0, it removes up
+// to an eighth of all objects. Each further try doubles that number.
 func (all *residents) evict(w p11.SessionHandle, try int) (evicted int) {
 	type candidate struct {
 		resident *resident
@@ -125,15 +128,16 @@ func (all *residents) evict(w p11.SessionHandle, try int) (evicted int) {
 const (
 	// noSession is passed to withRoom by a caller that has no session.
 	noSession p11.SessionHandle = 0
-	// With these values, an operation that finds no object to evict waits about a second for other operations to finish.
+	// roomTries and roomWait bound the retries of withRoom. If no object can be evicted, an operation waits about a second in total for
+	// other operations to finish.
 	roomTries = 16
 	roomWait  = 100 * time.Millisecond
 )
 
 var errFull = fmt.Errorf("%w: it is out of memory; lower hsm.pkcs11.sessions, or remove other objects from it", hsm.ErrDevice)
 
-// withRoom runs f on w. While the device is out of memory, it evicts working copies and runs f again, so an f that fails must leave nothing
-// behind. It returns errFull if eviction does not help.
+// withRoom runs f on the session w. While the device reports that it is out of memory, withRoom evicts idle keys and runs f again. f must
+// therefore leave no objects behind when it fails. withRoom returns errFull if eviction does not help.
 func (l *link) withRoom(w p11.SessionHandle, f func(p11.SessionHandle) error) error {
 	for try := 0; ; try++ {
 		err := f(w)
@@ -141,7 +145,8 @@ func (l *link) withRoom(w p11.SessionHandle, f func(p11.SessionHandle) error) er
 		case err == nil || classOf(err) != full:
 			return err
 		case try == roomTries:
-			return fmt.Errorf("%w: %v", errFull, err) // %v: an enclosing withRoom must not start again
+			// The device's error is formatted with %v and not wrapped, so that an enclosing withRoom does not retry again.
+			return fmt.Errorf("%w: %v", errFull, err)
 		case l.residents.evict(w, try) == 0:
 			time.Sleep(min(time.Millisecond<<try, roomWait))
 		case l.residents.warned.CompareAndSwap(false, true):

@@ -1,7 +1,8 @@
 package pkcs11
 
-// Sealer seals a soft token's keystore with one existing RSA or AES key on a PKCS #11 token. It implements soft.Device.
-// Each call logs in, uses a read-only session, and finalises the module again. It creates no object and runs none of a Token's probes.
+// Sealer seals a soft token's keystore with one existing RSA or AES key on a PKCS #11 token. It implements soft.Device. Each call logs in,
+// works in a read-only session, and finalises the module afterwards. A Sealer creates no object on the device, and runs none of the device
+// tests that opening a Token runs.
 type Sealer struct {
 	// Options selects the token.
 	Options Options

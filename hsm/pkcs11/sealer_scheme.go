@@ -22,14 +22,14 @@ import (
 )
 
 const (
-	// A Sealer's blob is sealerTag, the scheme's id, the IV if the scheme has one, and the ciphertext.
+	// sealerTag starts every blob that a Sealer makes. It is followed by the scheme's id, the IV if the scheme has one, and the ciphertext.
 	sealerTag         = "pk11"
 	minSealingRSABits = 2048
 )
 
 // sealingScheme is one way to encrypt a keystore's secret.
 type sealingScheme struct {
-	id                 byte // stored in blobs
+	id                 byte // identifies the scheme in stored blobs
 	name               string
 	keyType, mechanism uint
 	ivSize             int
@@ -38,9 +38,9 @@ type sealingScheme struct {
 	digest, mgf uint
 }
 
-// sealingSchemes are tried in this order. CBC precedes GCM because devices agree on who chooses the IV for CBC. The blob needs no
-// authentication of its own, since the keystore verifies the secret. SHA-1 is allowed because OAEP does not rely on collision resistance,
-// and some devices have no other hash.
+// sealingSchemes lists the ways to encrypt a keystore's secret, in the order in which they are tried. CBC comes before GCM, because devices
+// differ on who chooses a GCM IV, but not a CBC IV. The blob needs no authentication of its own, because the keystore verifies the
+// decrypted secret. SHA-1 is allowed because OAEP does not rely on collision resistance, and some devices have no other hash.
 var sealingSchemes = []sealingScheme{
 	{1, "RSA-OAEP with SHA-256", p11.CKK_RSA, p11.CKM_RSA_PKCS_OAEP, 0, sha256.New, p11.CKM_SHA256, p11.CKG_MGF1_SHA256},
 	{2, "RSA-OAEP with SHA-512", p11.CKK_RSA, p11.CKM_RSA_PKCS_OAEP, 0, sha512.New, p11.CKM_SHA512, p11.CKG_MGF1_SHA512},
@@ -52,7 +52,7 @@ var sealingSchemes = []sealingScheme{
 
 func (s sealingScheme) prefix() []byte { return append([]byte(sealerTag), s.id) }
 
-// with returns the mechanism with its parameters. The caller calls free after the operation.
+// with returns the scheme's PKCS #11 mechanism, with its parameters set for the given IV. The caller must call free after the operation.
 func (s sealingScheme) with(iv []byte) (mechanism []*p11.Mechanism, free func()) {
 	switch s.mechanism {
 	case p11.CKM_RSA_PKCS_OAEP:
@@ -64,13 +64,15 @@ func (s sealingScheme) with(iv []byte) (mechanism []*p11.Mechanism, free func())
 	return []*p11.Mechanism{p11.NewMechanism(s.mechanism, iv)}, func() {}
 }
 
-// Seal encrypts a 32-byte secret with the first scheme that the device also decrypts. name describes the token.
+// Seal encrypts a 32-byte secret. It tries the schemes in order, and uses the first whose result the device can decrypt again. The returned
+// name describes the token.
 func (s Sealer) Seal(secret []byte) (blob []byte, name string, err error) {
 	r, err := s.run(sealingKey.seal, secret)
 	return r.output, r.device, err
 }
 
-// Unseal decrypts a blob from Seal. With another AES key, it may return wrong bytes instead of an error. The caller wipes the result.
+// Unseal decrypts a blob that Seal has made. If the device holds a different AES key than at that time, Unseal may return wrong bytes
+// instead of an error. The caller must wipe the result.
 func (s Sealer) Unseal(blob []byte) ([]byte, error) {
 	for _, scheme := range sealingSchemes {
 		if sealed, found := bytes.CutPrefix(blob, scheme.prefix()); found && len(sealed) > scheme.ivSize {
@@ -115,7 +117,7 @@ func (s sealingScheme) roundTrip(k sealingKey, secret []byte) ([]byte, error) {
 }
 
 func (s sealingScheme) encrypt(k sealingKey, secret []byte) ([]byte, error) {
-	if s.keyType == p11.CKK_RSA { // on the host, because many devices only decrypt
+	if s.keyType == p11.CKK_RSA { // RSA encryption is done on the host, because many devices can only decrypt
 		public, err := k.publicKey()
 		if err != nil {
 			return nil, err
@@ -148,7 +150,8 @@ func (s sealingScheme) decrypt(k sealingKey, sealed []byte) ([]byte, error) {
 	return secret, check("C_Decrypt", err)
 }
 
-// publicKey reads the public key from the private key object or, since its exponent is optional there, from the public key object.
+// publicKey reads the RSA public key of the sealing key. It tries the private key object first. PKCS #11 makes the public exponent optional
+// there, so it falls back to the public key object with the same CKA_ID.
 func (k sealingKey) publicKey() (*rsa.PublicKey, error) {
 	others, err := k.search(p11.CKO_PUBLIC_KEY, p11.NewAttribute(p11.CKA_ID, k.attribute(k.handle, p11.CKA_ID)))
 	for _, object := range append([]p11.ObjectHandle{k.handle}, others...) {

@@ -19,13 +19,14 @@ type sealingKey struct {
 	keyType uint
 }
 
-// sealerResult is the output of one operation, and the description of the token that did it.
+// sealerResult holds the output of an encryption or decryption, and a description of the token that performed it.
 type sealerResult struct {
 	output []byte
 	device string
 }
 
-// run applies an operation of the key to input. It gives up on a module that hangs.
+// run opens the Sealer's key, and calls operation with the key and input. If the PKCS #11 module hangs, run stops waiting and returns an
+// error.
 func (s Sealer) run(operation func(sealingKey, []byte) ([]byte, error), input []byte) (r sealerResult, err error) {
 	if err := s.Options.validate(); err != nil {
 		return r, err
@@ -46,8 +47,8 @@ func (s Sealer) run(operation func(sealingKey, []byte) ([]byte, error), input []
 	return r, nil
 }
 
-// inSession opens a session, logs in, finds the key and calls use. It ignores errors of the cleanup, because they must not keep a node from
-// starting once it has its secret.
+// inSession opens a session, logs in, finds the Sealer's key and passes it to the function use. Errors during the cleanup are ignored,
+// because they must not keep a node from starting once it has its keystore's secret.
 func (s Sealer) inSession(waiting *starting, pin []byte, use func(sealingKey) ([]byte, error)) (r sealerResult, err error) {
 	m, err := s.acquire()
 	if err != nil {
@@ -84,7 +85,8 @@ func (s Sealer) inSession(waiting *starting, pin []byte, use func(sealingKey) ([
 }
 
 func (s Sealer) acquire() (*module, error) {
-	if path, err := filepath.EvalSymlinks(s.Options.Module); err == nil { // otherwise acquire reports the error
+	// If the path cannot be resolved, the call of acquire below reports the error.
+	if path, err := filepath.EvalSymlinks(s.Options.Module); err == nil {
 		modules.mu.Lock()
 		delete(reserved, path)
 		if s.Parameters != "" {
@@ -95,10 +97,11 @@ func (s Sealer) acquire() (*module, error) {
 	return acquire(s.Options)
 }
 
-// locate finds the one RSA private key or AES key with the label.
+// locate finds the RSA private key or AES key with the given label. It fails unless there is exactly one such key.
 func (k *sealingKey) locate(label string) error {
 	var matches int
-	var failures error // a module without secret keys may reject a search for them
+	// A failed search is reported only if there is no single match, because a module without secret keys may reject a search for them.
+	var failures error
 	for _, kind := range []struct{ class, keyType uint }{{p11.CKO_PRIVATE_KEY, p11.CKK_RSA}, {p11.CKO_SECRET_KEY, p11.CKK_AES}} {
 		found, err := k.search(kind.class, p11.NewAttribute(p11.CKA_LABEL, label))
 		failures = errors.Join(failures, err)
@@ -124,7 +127,7 @@ func (k sealingKey) search(class uint, by *p11.Attribute) ([]p11.ObjectHandle, e
 	return found, errors.Join(check("C_FindObjects", err), check("C_FindObjectsFinal", k.ctx.FindObjectsFinal(k.session)))
 }
 
-// attribute returns nil if the module does not report the attribute.
+// attribute returns the value of an object's attribute, or nil if the module does not report it.
 func (k sealingKey) attribute(object p11.ObjectHandle, kind uint) []byte {
 	values, err := k.ctx.GetAttributeValue(k.session, object, []*p11.Attribute{p11.NewAttribute(kind, nil)})
 	if err != nil || len(values) != 1 {

@@ -13,8 +13,9 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-// The seed is an HMAC key. It is not among nodeKeySearches, because a token is complete without a seed. The seed's CKA_ID says whether it
-// is original, so that one call both creates the key and records that fact.
+// The token's seed is an HMAC key. nodeKeySearches does not list it, because a token is complete without a seed. The seed's CKA_ID records
+// whether the seed is original, which means that it was made before the token sealed any log. A single call thus both creates the key and
+// records that fact.
 const (
 	labelSeed    = "conclave-seed"
 	seedOriginal = "original"
@@ -23,7 +24,8 @@ const (
 
 // MakeSeed implements hsm.Token.
 func (t *Token) MakeSeed(original bool) error {
-	release, err := t.turns.Administer(context.Background()) // like the creation of the node's keys, this is not cancelled
+	// Making the seed cannot be cancelled, just as the creation of the node's keys cannot.
+	release, err := t.turns.Administer(context.Background())
 	if err != nil {
 		return err
 	}
@@ -56,9 +58,11 @@ func (t *Token) SeedIsOriginal() (original bool, err error) {
 	return original, err
 }
 
-// withSeed looks for the seed at each use, which is rare, so that no handle outlives a lost device.
+// withSeed finds the seed on the device, and passes its handle to use. The handle is not cached, because it would become invalid if the
+// device were lost. The seed is rarely used, so the repeated search costs little.
 func (t *Token) withSeed(use func(p11.SessionHandle, p11.ObjectHandle) error) error {
-	release, err := t.turns.Administer(context.Background()) // a module may show an object while MakeSeed is still writing it
+	// Wait for any running MakeSeed, because a module may return an object from a search while the object is still being written.
+	release, err := t.turns.Administer(context.Background())
 	if err != nil {
 		return err
 	}
@@ -86,7 +90,8 @@ func (m *module) findSeed(w p11.SessionHandle) (p11.ObjectHandle, error) {
 	return found[0], m.isRestricted(w, found[0])
 }
 
-// makeSeedKey generates the seed. If the device cannot generate HMAC keys, the seed is imported in the same way as the master's bind key.
+// makeSeedKey generates the seed on the device. If the device cannot generate HMAC keys, makeSeedKey imports random bytes as the seed, in
+// the same way as the master's HMAC key (the bind key) is imported.
 func (k *keyMaker) makeSeedKey(original bool) (p11.ObjectHandle, error) {
 	id := seedAdded
 	if original {
