@@ -6,17 +6,21 @@ package protection
 
 import "strings"
 
-// Level says what an attacker needs besides a copy of a node's disk.
+// Level says how well a token protects its keys, in terms of what an attacker needs in addition to a copy of the node's disk.
 type Level string
 
 // These are the levels, from the weakest to the strongest.
 const (
-	PINOnly        Level = "PIN only"        // the soft token; its PIN opens the keystore on any machine
-	SealedKeystore Level = "sealed keystore" // the soft token; its keystore needs the PIN and a device
-	KeysInDevice   Level = "keys in device"  // a PKCS #11 token does the cryptography; hsm.Info.HardwareSafe says whether it is hardware
+	// PINOnly is the level of a soft token whose keystore opens on any machine with the PIN alone.
+	PINOnly Level = "PIN only"
+	// SealedKeystore is the level of a soft token whose keystore opens only with both the PIN and a device.
+	SealedKeystore Level = "sealed keystore"
+	// KeysInDevice is the level of a PKCS #11 token, which does the cryptography itself. hsm.Info.HardwareSafe says whether that token is
+	// hardware.
+	KeysInDevice Level = "keys in device"
 )
 
-// These texts are stored and parsed, so they never change.
+// These parts of model names are stored and later parsed, so they must never change.
 const (
 	softModel   = "conclave soft token"
 	sealedModel = softModel + ", keystore sealed by "
