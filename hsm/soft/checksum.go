@@ -11,21 +11,23 @@ import (
 
 var errDamagedCopy = fmt.Errorf("%w: the key's cached copy has changed in memory", hsm.ErrIntegrity)
 
-// memory is a list of views of the bytes that a working copy computes with. These bytes do not change while the copy is open.
+// memory lists the pieces of memory that hold an open key (a working copy), so that a checksum can detect their corruption. The slices
+// point to the key's own bytes, which do not change while the key is open.
 type memory [][]byte
 
-// checksum returns the CRC-32C, which detects every single-bit error and has its own CPU instruction. It does not stop an attacker.
+// checksum returns the CRC-32C of the memory. CRC-32C detects every single-bit error, and CPUs have an instruction for it. It detects
+// accidental corruption, and does not stop an attacker.
 func (m memory) checksum() (sum uint32) {
-	table := crc32.MakeTable(crc32.Castagnoli) // the library makes it once
+	table := crc32.MakeTable(crc32.Castagnoli) // package crc32 builds this table only once
 	for _, part := range m {
 		sum = crc32.Update(sum, table, part)
 	}
 	return sum
 }
 
-// memoryOf finds the numbers and bytes that the given pointers and slices lead to. It needs reflection, and accepts keys of any type,
-// because libraries keep expanded keys in private fields and their encodings show only the seed. It does not follow interfaces or
-// functions, which lead to the curves that all keys share.
+// memoryOf collects the memory that holds the given keys, by following their pointers and slices down to numbers and bytes. It accepts keys
+// of any type and uses reflection, because libraries keep expanded keys in private fields, and a key's encoding shows only its seed. It
+// does not follow interfaces or functions, because those lead to the curves that all keys share.
 func memoryOf(keys ...any) memory {
 	m := make(memory, 0, len(keys))
 	for _, key := range keys {

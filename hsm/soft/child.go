@@ -15,8 +15,8 @@ var _ keyuse.ChildSigner = (*workingCopy)(nil)
 // SignChild implements keyuse.ChildSigner.
 func (c *workingCopy) SignChild(ctx context.Context, in hsm.ChildInput) ([]byte, error) {
 	return use(ctx, c, "sign with a child key", func(m *secp256k1Key) ([]byte, error) {
-		// An ecdsa-secp256k1 key may move to a PKCS #11 device, which cannot derive children. Funds held by a child could
-		// then not be spent.
+		// Only a BIP-32 key may sign with its children. An ecdsa-secp256k1 key may later move to a PKCS #11 device, which cannot derive
+		// child keys. Funds at a child's address could then not be spent.
 		if c.algorithm != hsm.BIP32Secp256k1 {
 			return nil, fmt.Errorf("%w: HD and Taproot signatures need a key for %s, not %s", hsm.ErrUnsupported, hsm.BIP32Secp256k1, c.algorithm)
 		}

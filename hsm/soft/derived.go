@@ -26,7 +26,8 @@ func (c *workingCopy) EncryptDerived(ctx context.Context, info, plaintext, aad [
 			if err != nil {
 				return nil, err
 			}
-			// This key schedule lives for only one call, and the checksum covers the key from which it was derived.
+			// The derived key's schedule needs no checksum or second copy. It lives for only one call, and the working copy's checksum
+			// covers the key from which it was derived.
 			return (&cipherKey{aead: aead, second: aead}).encrypt(plaintext, aad)
 		})
 	})
@@ -45,7 +46,8 @@ func (c *workingCopy) DecryptDerived(ctx context.Context, info, ciphertext, aad 
 	})
 }
 
-// withDerivedKeys calls f with the cipher key and the nonce key of a context, and wipes both afterwards.
+// withDerivedKeys derives two keys for the context info: an encryption key, and a key for computing convergent nonces. It calls f with both
+// keys, and wipes them afterwards.
 func (c *cipherKey) withDerivedKeys(info []byte, f func(key, nonceKey []byte) ([]byte, error)) ([]byte, error) {
 	if len(info) == 0 || len(info) > hsm.MaxAAD {
 		return nil, fmt.Errorf("%w: the context of a derived key has 1 to %d bytes", hsm.ErrInput, hsm.MaxAAD)

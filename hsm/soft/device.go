@@ -18,24 +18,24 @@ import (
 // Device encrypts a keystore's secret under a key that cannot leave the device. hsm/tpm and hsm/pkcs11 implement it.
 // A token calls it only in Create, Open and SealKeystore.
 type Device interface {
-	// Seal encrypts a 32-byte secret. name describes the device to people.
+	// Seal encrypts a 32-byte secret. It also returns a name that describes the device to users.
 	Seal(secret []byte) (blob []byte, name string, err error)
 	// Unseal reverses Seal. It need not authenticate the blob, which may come from another device. The caller wipes the result.
 	Unseal(blob []byte) ([]byte, error)
 }
 
-// Limits of a deviceSeal, in bytes. A TPM's blob has about 300, and that of an RSA-4096 key about 530.
+// These are the size limits of a deviceSeal, in bytes. A blob from a TPM has about 300 bytes, and a blob from an RSA-4096 key about 530.
 const (
 	maxDeviceName = 80
 	maxDeviceBlob = 2048
 	maxDeviceSeal = 2 + maxDeviceName + 2 + maxDeviceBlob + sha256.Size
 )
 
-// deviceSeal is the part of the header that ties a keystore to a device.
+// deviceSeal is the part of a keystore's header that ties the keystore to a device.
 type deviceSeal struct {
 	name  string
-	blob  []byte // the secret, encrypted by the device
-	check []byte // identifies the secret, so that a wrong device is not reported as a wrong PIN
+	blob  []byte // the keystore's secret, encrypted by the device
+	check []byte // a value derived from the secret, so that a wrong device is not reported as a wrong PIN
 }
 
 func (d *deviceSeal) appendTo(b []byte) []byte {
@@ -49,7 +49,7 @@ func (d *deviceSeal) read(s *cryptobyte.String) bool {
 	return ok && d.name == deviceName(d.name)
 }
 
-// deviceName makes a vendor's text safe to print: one short line of ASCII that is not empty.
+// deviceName makes the name that a device's vendor supplies safe to print. The result is one short line of ASCII, and is never empty.
 func deviceName(text string) string {
 	text = strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }), " ")
 	if text == "" {
@@ -58,7 +58,8 @@ func deviceName(text string) string {
 	return strings.TrimSpace(text[:min(len(text), maxDeviceName)])
 }
 
-// deriveFromSecret derives 32 bytes from a device secret. The secret is uniformly random, so one HMAC is enough.
+// deriveFromSecret derives 32 bytes for the given purpose from the secret that a device protects. The secret is uniformly random, so a
+// single HMAC is enough.
 func deriveFromSecret(secret []byte, purpose string, input []byte) []byte {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte("conclave/v1/keystore/" + purpose + "\x00"))
@@ -100,7 +101,8 @@ func (d *deviceSeal) unsealWith(device Device) ([]byte, error) {
 	return secret, nil
 }
 
-// unseal returns the secret from the first device that has it. It skips nil devices. The caller wipes the secret.
+// unseal tries the devices in order, and returns the keystore's secret from the first device that can decrypt it. It skips nil devices. The
+// caller must wipe the secret.
 func (d *deviceSeal) unseal(devices ...Device) ([]byte, error) {
 	var failures []string
 	for _, device := range devices {
@@ -119,15 +121,16 @@ func (d *deviceSeal) unseal(devices ...Device) ([]byte, error) {
 	return nil, fmt.Errorf("%w: the keystore is sealed by %s: %s", softfile.ErrSealingDevice, d.name, strings.Join(failures, "; "))
 }
 
-// SealKeystore rewrites the keystore so that it opens only with the PIN and device, whichever device sealed it before. The token stays in
-// use meanwhile. The file is replaced atomically, so a crash leaves the old or the new keystore. After hsm.ErrPIN or ErrSealingDevice,
-// nothing has changed.
+// SealKeystore rewrites the keystore so that opening it needs both the PIN and the given device. That device replaces any device that
+// sealed the keystore before. The token stays usable during the call. The file is replaced atomically, so a crash leaves either the old or
+// the new keystore. If the error is hsm.ErrPIN or ErrSealingDevice, nothing has changed.
 func (t *Token) SealKeystore(ctx context.Context, pin []byte, device Device) error {
-	if err := t.ChangePIN(ctx, pin, pin); err != nil { // only a caller who knows the PIN may cause a login to the device
+	// Changing the PIN to itself verifies it. Only a caller who knows the PIN may cause a login to the device.
+	if err := t.ChangePIN(ctx, pin, pin); err != nil {
 		return err
 	}
 	_, err := erased(func() (none struct{}, err error) {
-		// Before the administrative turn, so that a slow device cannot delay Token.Seal.
+		// The device is called before Administer takes the token's administrative lock, so that a slow device cannot delay Token.Seal.
 		seal, secret, err := newDeviceSeal(device, t.random)
 		if err != nil {
 			return none, err
@@ -146,7 +149,8 @@ func (t *Token) SealKeystore(ctx context.Context, pin []byte, device Device) err
 	return err
 }
 
-// Model returns the hsm.Info.Model of the keystore at path. It needs neither the PIN nor the lock, and so cannot authenticate the file.
+// Model returns the hsm.Info.Model of the keystore at path. It reads the header without the PIN or the keystore's lock. Without the PIN it
+// cannot authenticate the file.
 func Model(path string) (string, error) {
 	file, err := readKeystore(path)
 	if err != nil {

@@ -9,7 +9,8 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-// DecryptLongNonce implements keyuse.Key. Few clusters have such ciphertexts, so a working copy does not cache a second key schedule.
+// DecryptLongNonce implements keyuse.Key. It expands the AES key again on every call. Few clusters have ciphertexts with long nonces, so an
+// open key does not cache a key schedule for them.
 func (c *workingCopy) DecryptLongNonce(ctx context.Context, ciphertext, aad []byte) ([]byte, error) {
 	return use(ctx, c, "decrypt", func(m *cipherKey) ([]byte, error) {
 		if size := len(ciphertext) - hsm.LongNonceSize - hsm.TagSize; size < 0 || size > hsm.MaxMessage || len(aad) > hsm.MaxAAD {
@@ -20,7 +21,7 @@ func (c *workingCopy) DecryptLongNonce(ctx context.Context, ciphertext, aad []by
 			return nil, err
 		}
 		aead, err := cipher.NewGCMWithNonceSize(block, hsm.LongNonceSize)
-		if err != nil { // Go's FIPS 140-only mode allows only 12 bytes
+		if err != nil { // Go's FIPS 140-only mode allows only 12-byte nonces
 			return nil, fmt.Errorf("%w: %w", hsm.ErrUnsupported, err)
 		}
 		plaintext, err := aead.Open(nil, ciphertext[:hsm.LongNonceSize], ciphertext[hsm.LongNonceSize:], aad)

@@ -7,9 +7,9 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-// RecoverWalletKey unwraps a wallet's key for custodians who have reconstructed the master outside any token, whichever backend made
-// the key. A node cannot call it, because its tokens never return a master. It returns the scalar of a secp256k1 key, or the seed of an
-// Ed25519 key, which the caller wipes.
+// RecoverWalletKey unwraps a wallet's private key for custodians who have reconstructed the master outside any token. It works for keys
+// from every backend. A node cannot call it, because a token never reveals its master. The result is the scalar of a secp256k1 key or the
+// seed of an Ed25519 key, and the caller must wipe it.
 func RecoverWalletKey(m *hsm.Master, k hsm.WrappedKey) ([]byte, error) {
 	a := algorithms[k.Binding.Algorithm]
 	if !a.curve.Equal(oidSecp256k1) && k.Binding.Algorithm != hsm.Ed25519 {

@@ -13,10 +13,11 @@ import (
 
 // MakeSeed implements hsm.Token.
 func (t *Token) MakeSeed(original bool) error {
-	// Like the creation of the node's keys, this is not cancelled.
+	// Making the seed cannot be cancelled, just as the creation of the node's keys cannot.
 	return storage{token: t}.withContents(context.Background(), func(c *contents) error {
 		if c.seed != nil {
-			return syncDirectory(filepath.Dir(t.file.path)) // an earlier call may have failed after its rename
+			// The seed exists, but it may not be durable yet: an earlier call may have failed after it renamed the keystore file.
+			return syncDirectory(filepath.Dir(t.file.path))
 		}
 		c.seed, c.original = make([]byte, keySize), original
 		defer clear(c.seed)
