@@ -15,15 +15,17 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keywrap"
 )
 
-// unwrapper holds the key schedules of the master keys that unwrap a key. Setting up the schedules takes longer than the unwrapping.
+// unwrapper holds the AES and HMAC state that is needed to unwrap a stored key. That state is derived from the master key. It is worth
+// reusing, because setting it up takes longer than the unwrapping itself.
 type unwrapper struct {
 	exportable bool
 	kek        cipher.Block
 	bind       hash.Hash
 }
 
-// spareUnwrapper keeps the most recently used unwrapper for the next caller. Go's key schedules are on the heap, where they can be neither
-// locked nor wiped. The pointer is therefore weak: the garbage collector frees an idle unwrapper as if it had not been kept.
+// spareUnwrapper caches the most recently used unwrapper for the next caller. An unwrapper contains key schedules, which Go keeps on the
+// heap, where they can be neither locked nor wiped. The cache therefore holds only a weak pointer, so that the garbage collector frees an
+// idle unwrapper as soon as it would without the cache.
 type spareUnwrapper struct {
 	mu   sync.Mutex
 	last weak.Pointer[unwrapper]
@@ -37,8 +39,8 @@ func (s *spareUnwrapper) swap(u *unwrapper) *unwrapper {
 	return last
 }
 
-// unwrapKey checks everything that can be checked before the blob is touched, and then unwraps the blob. The caller must have registered
-// its operation with the session (Begin), and must wipe the material.
+// unwrapKey returns the key material inside a wrapped key. It makes every check that does not need the blob before it unwraps the blob. The
+// caller must have registered its operation with the session by calling Begin, and must wipe the material.
 func (s *session) unwrapKey(k hsm.WrappedKey) ([]byte, error) {
 	if err := s.info.Wraps(k); err != nil {
 		return nil, err
@@ -47,8 +49,8 @@ func (s *session) unwrapKey(k hsm.WrappedKey) ([]byte, error) {
 	if err == nil {
 		return material, nil
 	}
-	// The cached schedules or the master may be damaged in memory. The stored key is blamed only if new schedules fail
-	// too, and the master is intact.
+	// The failure may come from damaged memory and not from the stored key, so try again without the cached key schedules. The stored key
+	// is blamed only if this attempt fails too and the master key is intact.
 	material, err = s.unwrapWith(nil, k)
 	clear(material)
 	if err == nil {
@@ -57,7 +59,8 @@ func (s *session) unwrapKey(k hsm.WrappedKey) ([]byte, error) {
 	return nil, cmp.Or(s.checkMaster(), err)
 }
 
-// unwrapWith makes a new unwrapper if u is nil or has the other wrap key. Only an unwrapper that has worked becomes the spare.
+// unwrapWith unwraps k with the unwrapper u. Exportable and non-exportable keys are wrapped under different keys, so unwrapWith makes a new
+// unwrapper if u is for the other kind, or is nil. It caches the unwrapper for the next caller only if the unwrapping succeeds.
 func (s *session) unwrapWith(u *unwrapper, k hsm.WrappedKey) ([]byte, error) {
 	if exportable := k.Binding.Exportable; u == nil || u.exportable != exportable {
 		kek, err := aes.NewCipher(s.kek(exportable))
