@@ -1,5 +1,5 @@
-// Package softfile describes the embedded token's file for programs that do not import the token (hsm/soft): the file's first bytes, the
-// cost of hashing its PIN, and the reasons why it may fail to open. The package holds no secret.
+// Package softfile describes the keystore file of the embedded software token (hsm/soft), for programs that do not import the token itself.
+// It defines the file's first bytes, the cost of hashing the PIN, and the errors of opening the file. It holds no secret.
 package softfile
 
 import (
@@ -9,30 +9,33 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-// Magic is what a keystore begins with.
+// Magic is the first bytes of every keystore file.
 const Magic = "CNCLVSFT"
 
-// ErrInUse means that another Token, in this or another process, has the keystore open. Two writers would overwrite each other's masters.
+// ErrInUse means that another Token, in this or another process, has the keystore open. Only one Token may have it open, because two
+// writers would overwrite each other's master keys.
 var ErrInUse = errors.New("hsm/soft: the token is open elsewhere")
 
 // ErrSealingDevice means that the device that seals the keystore is not configured, has failed, or is the wrong device.
 //
-// The device's own error is included only as text. A missing device must not look like a missing keystore (fs.ErrNotExist), and a wrong
-// device PIN must not look like a wrong keystore PIN (hsm.ErrPIN), after which callers try a second PIN.
+// The device's own error is included only as text, so that errors.Is cannot match it. Otherwise a missing device would look like a
+// missing keystore (fs.ErrNotExist). A wrong device PIN would also look like a wrong keystore PIN (hsm.ErrPIN), and callers would
+// react by trying a second PIN.
 var ErrSealingDevice = errors.New("hsm/soft: the sealing device cannot be used")
 
 // Argon2 holds the cost parameters of argon2id (RFC 9106).
 type Argon2 struct {
-	Time      uint32 // passes, from 1
-	MemoryKiB uint32 // from 8 per thread
-	Threads   uint8  // from 1
+	Time      uint32 // number of passes, at least 1
+	MemoryKiB uint32 // at least 8 KiB for each thread
+	Threads   uint8  // at least 1
 }
 
-// DefaultArgon2 is the second recommended choice of RFC 9106 §4 with two threads: about 0.1 s, once per start of a process.
+// DefaultArgon2 returns the second set of parameters that RFC 9106 §4 recommends, but with two threads. Hashing a PIN at this cost takes
+// about 0.1 s, and happens once each time a process starts.
 func DefaultArgon2() Argon2 { return Argon2{Time: 3, MemoryKiB: 64 << 10, Threads: 2} }
 
-// These constants limit the cost. A token uses the cost in a file's header before the file is authenticated. Without the limits, a forged
-// header could claim all memory of the host, or keep a processor busy for days.
+// These constants limit the cost of hashing the PIN. The token reads the cost from the keystore's header, and must use it before it can
+// authenticate the file. Without limits, a forged header could claim all memory of the host, or keep a processor busy for days.
 const (
 	maxArgon2Time      = 32
 	maxArgon2MemoryKiB = 512 << 10
@@ -47,7 +50,7 @@ func (a Argon2) Validate() error {
 	return a.CheckLimits()
 }
 
-// CheckLimits is Validate for a cost that is about to be used, which must not be zero.
+// CheckLimits returns hsm.ErrInput if a cost that is about to be used is outside the limits. Unlike Validate, it refuses the zero value.
 func (a Argon2) CheckLimits() error {
 	switch {
 	case a.Time < 1 || a.Time > maxArgon2Time:
