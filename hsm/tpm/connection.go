@@ -15,11 +15,12 @@ import (
 )
 
 const (
-	// socketTimeout bounds one Seal or Unseal over a socket. The kernel's driver bounds the commands of a character device.
+	// socketTimeout limits how long one Seal or Unseal may take when the TPM is reached through a socket. A character device needs no such
+	// limit, because the kernel's driver times its commands out.
 	socketTimeout = time.Minute
 	// maxSocketPath is the longest path that fits into Linux's sockaddr_un.
 	maxSocketPath = 107
-	// maxLoaded exceeds the number of objects or sessions that a TPM can hold at once.
+	// maxLoaded is how many handles flushAll asks the TPM to list. It is more objects or sessions than a TPM can hold at once.
 	maxLoaded = 64
 )
 
@@ -32,10 +33,11 @@ func (d Device) use(f func(transport.TPM) error) error {
 	if err != nil {
 		return fmt.Errorf("TPM %s: %w", d.Path, err)
 	}
-	defer func() { _ = conn.Close() }() // nothing is buffered
+	defer func() { _ = conn.Close() }() // no writes are buffered, so a failed Close loses no data
 	t := transport.FromReadWriter(conn)
 	err = f(t)
-	// A socket has no resource manager, so whatever a killed process had loaded still occupies the TPM's few slots.
+	// Behind a socket there is no resource manager to clean up after a killed process, so its objects and sessions may still occupy the
+	// TPM's few slots. If the TPM is out of memory, free all slots and try again.
 	if _, socket := conn.(net.Conn); socket && (errors.Is(err, tpm2.TPMRCObjectMemory) || errors.Is(err, tpm2.TPMRCSessionMemory)) {
 		if err = errors.Join(flushAll(t, tpm2.TPMHTTransient), flushAll(t, tpm2.TPMHTHMACSession)); err == nil {
 			err = f(t)
@@ -65,7 +67,8 @@ func (d Device) connect() (io.ReadWriteCloser, error) {
 	case info.Mode()&fs.ModeSocket != 0:
 		return dial(d.Path)
 	}
-	return nil, errors.New("it is neither a character device nor a socket") // writing a command would damage a file or a disk
+	// Any other kind of file is refused, because writing a TPM command to a regular file or a disk would damage it.
+	return nil, errors.New("it is neither a character device nor a socket")
 }
 
 func dial(path string) (net.Conn, error) {
@@ -87,7 +90,8 @@ func dial(path string) (net.Conn, error) {
 	return conn, nil
 }
 
-// flush frees a slot. A failure is harmless: the resource manager, or a later flushAll, frees the slot instead.
+// flush unloads an object or a session from the TPM, to free its slot. Errors are ignored, because the kernel's resource manager or a later
+// flushAll then frees the slot.
 func flush(t transport.TPM, handle tpm2.TPMHandle) {
 	_, _ = tpm2.FlushContext{FlushHandle: handle}.Execute(t)
 }

@@ -10,8 +10,9 @@ import (
 	"github.com/google/go-tpm/tpm2/transport"
 )
 
-// These are the handles of persistent storage root keys (SRKs). The first is the conventional handle, which all programs on a machine
-// share. The second is for machines whose shared SRK lacks noDA, because replacing that key would destroy what is sealed under it.
+// These are the handles at which a persistent storage root key (SRK) may be stored. sharedSRK is the conventional handle, which all
+// programs on a machine share. secondSRK is for machines whose shared SRK lacks noDA, the attribute that exempts a key from the dictionary
+// attack lockout. The shared SRK cannot simply be replaced, because that would destroy everything that is sealed under it.
 const (
 	sharedSRK tpm2.TPMHandle = 0x81000001
 	secondSRK tpm2.TPMHandle = 0x81000002
@@ -26,7 +27,8 @@ type rootKey struct {
 	name   tpm2.TPM2BName
 }
 
-// newRoot computes the key's name instead of trusting the TPM's answer, so that the name authenticates the key that salts the sessions.
+// newRoot builds a rootKey from the public area that the TPM returned. It computes the key's name, a hash of that area, instead of trusting
+// the name that the TPM reports. A matching name then authenticates the public key with which sessions are salted.
 func newRoot(handle tpm2.TPMHandle, area tpm2.TPM2BPublic) (rootKey, error) {
 	public, err := area.Contents()
 	if err != nil {
@@ -39,7 +41,7 @@ func newRoot(handle tpm2.TPMHandle, area tpm2.TPM2BPublic) (rootKey, error) {
 	return rootKey{handle: handle, public: *public, name: *name}, nil
 }
 
-// derivedRoot derives the standard P-256 SRK from the owner seed. The result is the same until the TPM is cleared.
+// derivedRoot has the TPM derive the standard P-256 storage root key from its owner seed. It gets the same key until the TPM is cleared.
 func derivedRoot(t transport.TPM) (rootKey, error) {
 	created, err := tpm2.CreatePrimary{PrimaryHandle: tpm2.TPMRHOwner, InPublic: tpm2.New2B(tpm2.ECCSRKTemplate)}.Execute(t)
 	if errors.Is(err, tpm2.TPMRCBadAuth) {
@@ -64,8 +66,8 @@ func persistentRoot(t transport.TPM, handle tpm2.TPMHandle) (rootKey, error) {
 // wrong password, even if the key has no password.
 func (r rootKey) lockable() bool { return !r.public.ObjectAttributes.NoDA }
 
-// chooseRoot returns the SRK to seal under, which is never lockable. It prefers the derived key, because another program
-// may replace a persistent key.
+// chooseRoot returns the storage root key under which to seal a secret. It never returns a key that is subject to the dictionary attack
+// lockout. It prefers the key derived from the owner seed, because another program may replace a persistent key.
 func chooseRoot(t transport.TPM) (rootKey, error) {
 	root, err := derivedRoot(t)
 	if !errors.Is(err, tpm2.TPMRCBadAuth) {
@@ -100,7 +102,8 @@ func findRoot(t transport.TPM, name []byte) (rootKey, error) {
 	return root, err
 }
 
-// session returns a session for one command. The salt hides the session key from anyone who listens on the bus.
+// session returns an encrypted session for one TPM command. The session is salted with the root key, so that an attacker who listens on the
+// bus to the TPM cannot learn the session key.
 func (r rootKey) session(encryption tpm2.AuthOption) tpm2.Session {
 	const nonceSize = 16
 	return tpm2.HMAC(tpm2.TPMAlgSHA256, nonceSize, tpm2.Salted(r.handle, r.public), encryption)

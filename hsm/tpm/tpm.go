@@ -1,12 +1,14 @@
 // Package tpm seals a small secret to a TPM 2.0, without cgo. It implements soft.Device.
 //
-// The secret becomes a sealed data object under the TPM's storage root key (SRK). Nothing is stored in the TPM. The object has no PCR
-// policy, because one firmware update would then lock every node at once. It has no password either, and is exempt from the dictionary
-// attack lockout, which power cuts can trigger: the keystore's PIN is a separate factor. Seal requires that exemption (noDA) of
-// the SRK too. Unseal does not, because releases up to 0.3 sealed under any persistent SRK.
+// The secret becomes a sealed data object under the TPM's storage root key (SRK). Nothing is stored in the TPM. The object has no
+// PCR policy, because one firmware update would then lock every node at once. It has no password either, because the keystore's
+// PIN is a separate factor.
 //
-// The secret crosses the bus only in encrypted sessions that are salted to the SRK. Seal trusts the SRK that it finds. The blob records
-// that key's name, and Unseal accepts no other.
+// Power cuts can trigger the TPM's dictionary attack lockout, so the object has the attribute noDA, which exempts it from the lockout. Seal
+// requires the SRK to have noDA too. Unseal does not, because releases up to 0.3 sealed under any persistent SRK.
+//
+// The secret crosses the bus to the TPM only in encrypted sessions that are salted with the SRK. Seal trusts the SRK that it finds, and
+// records that key's name in the blob that it returns. Unseal accepts no other SRK.
 //
 // Each call opens and closes the TPM. The package has no locks and no goroutines.
 package tpm
@@ -28,12 +30,12 @@ var ErrLockable = errors.New("it lacks the attribute noDA, so a few power cuts w
 
 // Errors of Unseal.
 var (
-	// ErrLockout means that the TPM refuses the blob's storage root key for the time being.
+	// ErrLockout means that the TPM is in its dictionary attack lockout, and temporarily refuses to use the blob's storage root key.
 	ErrLockout = errors.New("the TPM is in its dictionary attack lockout, which power cuts can cause. The lockout is temporary, " +
 		"and the keystore is intact: do not clear the TPM")
 	// ErrOtherTPM means that the TPM does not have the storage root key under which the blob was sealed.
 	ErrOtherTPM = errors.New("this is a different TPM, or it has been cleared")
-	// ErrBlob means that Seal did not produce the blob.
+	// ErrBlob means that the data passed to Unseal does not have the format that Seal produces.
 	ErrBlob = errors.New("the secret was not sealed by a TPM")
 )
 
@@ -41,12 +43,13 @@ var (
 type Device struct {
 	// Path is a character device such as /dev/tpmrm0, or the Unix socket of a software TPM. There is no default.
 	Path string
-	// Lockable, if not nil, is called by Unseal if the blob's storage root key lacks noDA. lockedOut says whether Unseal
-	// fails because the TPM is locked out.
+	// Lockable is an optional callback. Unseal calls it if the blob's storage root key is subject to the dictionary attack lockout, because
+	// the key lacks the attribute noDA. lockedOut is true if the TPM is locked out now, in which case Unseal fails.
 	Lockable func(lockedOut bool)
 }
 
-// A blob is blobTag, then the SRK's name and the object's public and private areas, each preceded by a two-byte length.
+// blobTag begins every blob that Seal returns. Three fields follow, each preceded by a two-byte length: the name of the storage root key,
+// the sealed object's public area, and its private area.
 const blobTag = "tpm2"
 
 var sealedData = tpm2.TPMTPublic{
@@ -85,7 +88,7 @@ func (d Device) Seal(secret []byte) (blob []byte, name string, err error) {
 	return blob, name, err
 }
 
-// Unseal returns the secret in a blob from Seal. The caller wipes it.
+// Unseal recovers the secret from a blob that Seal returned. The caller must wipe the secret.
 func (d Device) Unseal(blob []byte) (secret []byte, err error) {
 	var tag []byte
 	var rootName, public, private cryptobyte.String
@@ -143,7 +146,8 @@ func lockoutError(t transport.TPM) error {
 	return fmt.Errorf("%w. Leave the machine on and wait, or %s", ErrLockout, reset)
 }
 
-// describe names the TPM by its manufacturer and vendor strings, which are five consecutive properties of four characters each.
+// describe returns a readable name for the TPM, made of its manufacturer and vendor strings. The TPM reports these strings as five
+// consecutive properties of four characters each.
 func describe(t transport.TPM) (string, error) {
 	reply, err := tpm2.GetCapability{
 		Capability: tpm2.TPMCapTPMProperties, Property: uint32(tpm2.TPMPTManufacturer), PropertyCount: 5,
