@@ -1,4 +1,5 @@
-// Package swtpm runs the software TPM of that name for development clusters and tests. It protects nothing: its state is a plain file.
+// Package swtpm runs swtpm, a software TPM, for development clusters and tests. It gives no protection, because the
+// TPM's state is a plain file.
 package swtpm
 
 import (
@@ -24,7 +25,7 @@ const (
 // Socket returns the path at which the TPM in dir takes commands.
 func Socket(dir string) string { return filepath.Join(dir, socketName) }
 
-// checkInstalled returns an error with advice if the program is not on the PATH.
+// checkInstalled returns an error that says how to install swtpm, if swtpm is not on the PATH.
 func checkInstalled() error {
 	if _, err := exec.LookPath("swtpm"); err != nil {
 		return errors.New("swtpm is not installed; on Debian, run: apt-get install swtpm")
@@ -32,14 +33,16 @@ func checkInstalled() error {
 	return nil
 }
 
-// Start runs a TPM whose state is in dir, which it creates if necessary, and waits until the TPM answers or ctx is done. The TPM listens
-// only on Unix sockets in dir. stop kills it, like a power cut, and may be called repeatedly. The TPM also dies with this process.
+// Start runs a software TPM, and waits until it answers or ctx is done. The TPM keeps its state in dir, which Start creates if necessary,
+// and listens only on Unix sockets there. The returned function kills the TPM as a power cut would, and may be called repeatedly. The TPM
+// is also killed when this process exits.
 func Start(ctx context.Context, dir string) (stop func(), err error) {
 	if err := errors.Join(checkInstalled(), os.MkdirAll(dir, 0o700)); err != nil {
 		return nil, err
 	}
 	life, kill := context.WithCancel(context.WithoutCancel(ctx))
-	// The paths are relative because dir may be too long for a socket, or contain a comma. The TSS libraries expect the .ctrl socket.
+	// The paths are relative, because dir may be too long for a socket address, or may contain a comma, which separates swtpm's options.
+	// The .ctrl socket is created because the TPM Software Stack (TSS) libraries expect it.
 	cmd := exec.CommandContext(life, "swtpm", "socket", "--tpm2", "--tpmstate", "dir=.,mode=0600", "--flags", "not-need-init,startup-clear",
 		"--server", "type=unixio,mode=0600,path="+socketName, "--ctrl", "type=unixio,mode=0600,path="+socketName+".ctrl")
 	var output bytes.Buffer
@@ -48,7 +51,7 @@ func Start(ctx context.Context, dir string) (stop func(), err error) {
 	system.DieWithThread(cmd)
 	exited := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // for DieWithThread
+		runtime.LockOSThread() // DieWithThread kills swtpm when this thread exits, so keep the thread
 		defer runtime.UnlockOSThread()
 		exited <- cmd.Run()
 		close(exited)
