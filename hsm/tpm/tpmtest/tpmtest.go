@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package tpmtest prepares a software TPM as an administrator or an earlier release would have, for tests.
+// Package tpmtest lets tests put a software TPM into the state in which an administrator or an earlier release would have left it.
 package tpmtest
 
 import (
@@ -12,7 +12,7 @@ import (
 	"golang.org/x/crypto/cryptobyte"
 )
 
-// Owned is the socket of a software TPM whose owner hierarchy has a password, once Own has run.
+// Owned is the path of a software TPM's socket. Call Own first, to give the TPM's owner hierarchy the password that AddRoot uses.
 type Owned string
 
 var password = []byte("owner")
@@ -22,10 +22,11 @@ func (o Owned) use(f func(transport.TPM) error) error {
 	if err != nil {
 		return err
 	}
-	return f(t) // each command has a connection of its own
+	return f(t) // t needs no Close, because it opens a new connection for each command
 }
 
-// Own sets the password, and stores a root key without noDA at 0x81000001, as tpm2_createprimary makes it by default.
+// Own sets a password on the TPM's owner hierarchy, and stores a storage root key at 0x81000001. The key lacks the attribute noDA, like the
+// keys that tpm2_createprimary makes by default.
 func (o Owned) Own() error {
 	return errors.Join(o.use(func(t transport.TPM) error {
 		_, err := tpm2.HierarchyChangeAuth{AuthHandle: tpm2.TPMRHOwner, NewAuth: tpm2.TPM2BAuth{Buffer: password}}.Execute(t)
@@ -33,7 +34,7 @@ func (o Owned) Own() error {
 	}), o.AddRoot(0x81000001, false))
 }
 
-// AddRoot stores a storage root key.
+// AddRoot creates a storage root key and stores it at handle. If noDA is true, the key is exempt from the dictionary attack lockout.
 func (o Owned) AddRoot(handle tpm2.TPMHandle, noDA bool) error {
 	return o.use(func(t transport.TPM) error {
 		owner, template := tpm2.AuthHandle{Handle: tpm2.TPMRHOwner, Auth: tpm2.PasswordAuth(password)}, tpm2.ECCSRKTemplate
@@ -49,7 +50,7 @@ func (o Owned) AddRoot(handle tpm2.TPMHandle, noDA bool) error {
 	})
 }
 
-// Seal returns a blob in the format of release 0.3, under the key at 0x81000001 whatever its attributes are.
+// Seal seals a secret as release 0.3 did. It uses the storage root key at 0x81000001, without checking that key's attributes.
 func (o Owned) Seal(secret []byte) (blob []byte, name string, err error) {
 	err = o.use(func(t transport.TPM) error {
 		root, err := tpm2.ReadPublic{ObjectHandle: tpm2.TPMHandle(0x81000001)}.Execute(t)
@@ -67,7 +68,8 @@ func (o Owned) Seal(secret []byte) (blob []byte, name string, err error) {
 			}),
 		}
 		created, err := create.Execute(t)
-		if errors.Is(err, tpm2.TPMRCRetry) { // the answer to the first use of a key without noDA since the TPM started
+		// After it starts, the TPM answers the first use of a key that lacks noDA with a request to retry.
+		if errors.Is(err, tpm2.TPMRCRetry) {
 			created, err = create.Execute(t)
 		}
 		if err != nil {
