@@ -8,11 +8,13 @@ import (
 	"io"
 )
 
-// Layout is what the owner of a file knows about it.
+// Layout tells Check what to expect in a bbolt file. The package that writes the file supplies it.
 type Layout struct {
 	PageBytes int
-	FreeList  bool // the file has a free list, because it is written without bbolt's NoFreelistSync
-	// Bucket is called with each bucket's name, and Key with each key. Check returns their errors. Either may be nil.
+	// FreeList is true if the file has a free list, which is the case unless it is written with bbolt's option NoFreelistSync.
+	FreeList bool
+	// Bucket and Key are optional callbacks. Check calls Bucket with each bucket's name and Key with each key, and fails with
+	// any error that they return.
 	Bucket func(name []byte) error
 	Key    func(bucket, key []byte) error
 }
@@ -27,19 +29,20 @@ func badPage(id uint64, fault string) Damage { return Damage(fmt.Sprintf("page %
 // A page begins with u64 id ‖ u16 type ‖ u16 count ‖ u32 number of overflow pages, in the machine's byte order.
 const (
 	headerBytes                        = 16
-	headerType, headerCount, headerRun = 8, 10, 12 // offsets
+	headerType, headerCount, headerRun = 8, 10, 12 // byte offsets of the header's fields
 	branchPage, leafPage, freeListPage = 0x01, 0x02, 0x10
 
-	// maxRunBytes bounds the memory that a damaged number of overflow pages can make the checker allocate.
+	// maxRunBytes limits the total size of a page's overflow pages. Without it, a damaged page header could make the checker
+	// allocate too much memory.
 	maxRunBytes = 1 << 30
 )
 
-// The first two pages each describe the file after a transaction.
+// The first two pages of the file are meta pages. Each describes the file as it was after one transaction.
 const (
 	metaPages      = 2
 	magic, version = 0xED0CDAED, 2
 
-	metaMagic, metaVersion, metaPageBytes = 16, 20, 24 // offsets
+	metaMagic, metaVersion, metaPageBytes = 16, 20, 24 // byte offsets of a meta page's fields
 	metaRoot, metaFreeList, metaUsedPages = 32, 48, 56
 	metaTransaction, metaChecksum         = 64, 72
 )
@@ -49,12 +52,12 @@ var native = binary.NativeEndian
 type checker struct {
 	Layout
 	file    io.ReaderAt
-	claimed []bool // by page id
+	claimed []bool // indexed by page id; true once the checker has found a use of the page
 }
 
-// Check verifies that the pages of a file of size bytes form sorted trees, and that no page has two uses.
+// Check verifies the structure of a bbolt file that is size bytes long. Its pages must form sorted trees, and no page may be used twice.
 //
-// older reports that one of the two meta pages is invalid. bbolt then uses the other, so the last transaction may be missing.
+// The result older is true if one of the two meta pages is invalid. bbolt then uses the other, so the last transaction may be missing.
 func Check(file io.ReaderAt, size int64, layout Layout) (older bool, err error) {
 	c := checker{Layout: layout, file: file}
 	meta, older, err := c.latestMeta()
@@ -95,7 +98,7 @@ func (c *checker) latestMeta() (latest []byte, older bool, err error) {
 
 func (c *checker) validMeta(meta []byte) bool {
 	sum := fnv.New64a()
-	_, _ = sum.Write(meta[headerBytes:metaChecksum]) // a hash does not fail
+	_, _ = sum.Write(meta[headerBytes:metaChecksum]) // writing to a hash never fails
 	return native.Uint32(meta[metaMagic:]) == magic &&
 		native.Uint32(meta[metaVersion:]) == version &&
 		native.Uint32(meta[metaPageBytes:]) == uint32(c.PageBytes) &&
@@ -114,7 +117,7 @@ func (c *checker) claim(id uint64) error {
 	return nil
 }
 
-// read claims and returns a page with its overflow pages.
+// read returns a page together with its overflow pages, and marks all of them as used.
 func (c *checker) read(id uint64) ([]byte, error) {
 	if err := c.claim(id); err != nil {
 		return nil, err
@@ -143,7 +146,8 @@ func (c *checker) read(id uint64) ([]byte, error) {
 	return page, err
 }
 
-// checkFreeList checks the free list, a page of u64 ids. bbolt would overwrite a listed page, so such a page must not be part of a tree.
+// checkFreeList checks the page that lists the ids of free pages, each as a u64. bbolt will overwrite the listed pages, so none of
+// them may be part of a tree.
 func (c *checker) checkFreeList(id uint64) error {
 	page, err := c.read(id)
 	if err != nil {
@@ -151,7 +155,8 @@ func (c *checker) checkFreeList(id uint64) error {
 	}
 	count := uint64(native.Uint16(page[headerCount:]))
 	ids := page[headerBytes:]
-	if count == 0xFFFF { // a longer list begins with its length
+	// The header's count has only 16 bits. A longer list sets it to 0xFFFF, and stores the real count before the first id.
+	if count == 0xFFFF {
 		count = native.Uint64(ids)
 		ids = ids[8:]
 	}

@@ -4,7 +4,7 @@ import "bytes"
 
 const (
 	elementBytes      = 16
-	bucketFlag        = 0x01 // of a leaf's element
+	bucketFlag        = 0x01 // set in a leaf element's flags if the element is a bucket
 	bucketHeaderBytes = 16
 
 	// maxDepth bounds the recursion. A tree of this depth would have billions of pages.
@@ -18,7 +18,8 @@ type element struct {
 	child      uint64
 }
 
-// parseElement reads the element at the start of b, which reaches to the end of its page. Offsets count from that start.
+// parseElement decodes one element of a branch page or a leaf page. b begins at the element and ends at the end of the page. The element's
+// offset field gives the position of its key, counted from the start of b.
 //
 //	branch  u32 offset ‖ u32 key length ‖ u64 child
 //	leaf    u32 flags ‖ u32 offset ‖ u32 key length ‖ u32 value length
@@ -43,9 +44,10 @@ func parseElement(b []byte, branch bool) (e element, inBounds bool) {
 	return e, true
 }
 
-// subtree is what a page inherits from the pages above it.
+// subtree holds the constraints that a page of a tree inherits from the pages above it.
 type subtree struct {
-	low, high []byte // its keys are at least low, and less than high; nil: no bound
+	// Every key in the subtree must be at least low and less than high. A nil bound is no limit.
+	low, high []byte
 	depth     int
 	leaf      func(page uint64, e element) error
 }
@@ -103,7 +105,8 @@ func (c *checker) checkNode(id uint64, page []byte, within subtree) error {
 	return nil
 }
 
-// checkBucket checks an element of the root tree. Its value is u64 root ‖ u64 sequence, followed by a page if the root is 0.
+// checkBucket checks one bucket and its contents. Each bucket is an element of the root tree, with the value u64 root page ‖ u64 sequence.
+// If the root page is 0, the bucket is stored inline: its only page follows in the same value.
 func (c *checker) checkBucket(id uint64, bucket element) error {
 	if bucket.flags != bucketFlag || len(bucket.value) < bucketHeaderBytes {
 		return badPage(id, "has an element that is not a bucket")
