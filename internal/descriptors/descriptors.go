@@ -1,5 +1,6 @@
-// Package descriptors divides a node's file descriptors among its listeners. It keeps a reserve for the node's files,
-// its connections to and from members, and the services that it calls. Each listener enforces its own share.
+// Package descriptors divides a node's file descriptors among its listeners, so that inbound connections cannot use them all. It keeps a
+// reserve for the node's files, for its connections to and from cluster members, and for the services that it calls. This package only
+// computes each listener's share, which the listener itself enforces.
 package descriptors
 
 import (
@@ -7,38 +8,44 @@ import (
 	"syscall"
 )
 
-// These constants are the largest shares, in connections. A new listener uses one of these shares, or adds a new share to allShares.
+// Each of these constants is a share: the most connections of one kind that a node accepts when it has enough file descriptors. A new
+// listener must use one of these shares, or add its own share to allShares.
 const (
-	// Clients are authenticated connections of all client protocols together.
+	// Clients limits the authenticated connections of all client protocols together.
 	Clients = 4096
-	// Unauthenticated are the client connections that have not authenticated.
+	// Unauthenticated limits the client connections that have not authenticated.
 	Unauthenticated = 512
-	// PeerHandshakes are pending handshakes at the cluster port. Members' hosts have one such share, and all other hosts have another.
+	// PeerHandshakes limits the pending handshakes at the cluster port. The limit applies twice: once to the hosts of cluster members,
+	// and once to all other hosts.
 	PeerHandshakes = 128
-	// NonMembers are peers that finished the handshake and are not members. Joining nodes have one such share, and other
-	// peers have another.
+	// NonMembers limits the peers that have finished the handshake but are not cluster members. The limit applies twice: once to joining
+	// nodes, and once to all other peers.
 	NonMembers = 32
-	// Gossip are inbound TCP connections of the gossip protocol.
+	// Gossip limits the inbound TCP connections of the gossip protocol.
 	Gossip = 64
-	// Local are connections to the socket in the data directory.
+	// Local limits the connections to the Unix socket in the data directory.
 	Local = 128
 
 	allShares = Clients + Unauthenticated + 2*PeerHandshakes + 2*NonMembers + Gossip + Local
 )
 
 const (
-	// Ample is the lowest limit at which no share is reduced. It leaves three eighths as the reserve.
+	// Ample is the lowest file descriptor limit at which every listener gets its full share. At this limit, three eighths of the
+	// descriptors remain in reserve.
 	Ample = allShares * 8 / 5
-	// minReserve is enough for the files and the peer connections of a node in a small cluster.
+	// minReserve is the fewest descriptors to keep back from the listeners. It is enough for the files and the peer connections of
+	// a node in a small cluster.
 	minReserve = 128
-	// minShare keeps a listener usable: a member or a ceremony opens several connections at once.
+	// minShare is the fewest connections to which a listener's share is reduced. A listener with fewer would be unusable, because a cluster
+	// member or a ceremony opens several connections at once.
 	minShare = 8
 )
 
 // Limit is the number of descriptors that a process may have open. Zero means that no limit is known.
 type Limit uint64
 
-// Share reduces one of the shares above, so that all of them fit into the limit beside the reserve.
+// Share returns how many connections a listener may accept under this descriptor limit. largest is the listener's full share, such as
+// Clients. If the limit is too low for all full shares and the reserve, every share is reduced in proportion.
 func (l Limit) Share(largest int) int {
 	if l == 0 || l >= Ample {
 		return largest
@@ -47,8 +54,8 @@ func (l Limit) Share(largest int) int {
 	return max(minShare, largest*usable/allShares)
 }
 
-// Exhausted reports whether err means that the process or the machine has no free descriptor. Such an error says
-// nothing about the disk or the file.
+// Exhausted reports whether err means that the process or the machine has run out of file descriptors. Such an error is no sign of a
+// fault in the disk or the file.
 func Exhausted(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
