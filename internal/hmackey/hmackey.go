@@ -1,4 +1,5 @@
-// Package hmackey tells the owner of an HMAC secret how to convert it to the size that an import needs, which is the hash's output size.
+// Package hmackey gives advice on importing an HMAC secret of the wrong size. An imported secret must be as long as the hash's output, and
+// some secrets of other sizes can be converted to that size.
 package hmackey
 
 import (
@@ -9,7 +10,7 @@ import (
 
 var hashes = map[string]struct {
 	size, block int
-	command     string // hashes a file
+	command     string // a shell command that computes this hash of a file
 }{
 	"hmac-sha256": {sha256.Size, sha256.BlockSize, "openssl dgst -sha256 -binary FILE"},
 	"hmac-sha384": {sha512.Size384, sha512.BlockSize, "openssl dgst -sha384 -binary FILE"},
