@@ -1,5 +1,5 @@
-// Package lazyregexp compiles a regular expression when it is first used. Use it for package variables: every command
-// would otherwise compile all of them before main, and a counted repetition such as {0,255} costs hundreds of kilobytes.
+// Package lazyregexp compiles a regular expression when it is first used. Use it for expressions in package variables. Otherwise every run
+// of the program would compile all of them before main starts, and one counted repetition such as {0,255} costs hundreds of kilobytes.
 package lazyregexp
 
 import (
@@ -7,7 +7,8 @@ import (
 	"sync"
 )
 
-// constant is unexported so that other packages can pass only constants. TestEveryPatternCompiles can then check them all.
+// constant is the type of New's pattern. It is unexported, so other packages can pass only string constants. That lets
+// TestEveryPatternCompiles check every pattern in the program.
 type constant string
 
 // Regexp has the methods of [regexp.Regexp] that the program needs. It is safe for concurrent use.
