@@ -1,11 +1,12 @@
-// Package pgpcert builds the message that the self-signature of an OpenPGP certificate covers (RFC 4880 §5.2.4). A node and the
-// command line both use it, so that the node can recognise the only message that a pre-active key version may sign.
+// Package pgpcert builds the message that the self-signature of an OpenPGP certificate covers (RFC 4880 §5.2.4). A key version
+// that is not active yet may sign this message and no other. The command line and the node both use this package, so that the node
+// can recognise the message.
 package pgpcert
 
 import (
 	"bytes"
 	"crypto/rsa"
-	"crypto/sha1" // RFC 4880 §12.2 defines a fingerprint with it
+	"crypto/sha1" // RFC 4880 §12.2 defines a key's fingerprint as a SHA-1 hash
 	"encoding/binary"
 	"math/big"
 	"slices"
@@ -15,13 +16,14 @@ import (
 	"unicode/utf8"
 )
 
-// Scheme is the scheme of a request to sign such a message. The signature is RSA PKCS #1 v1.5 with SHA-256.
+// Scheme is the signature scheme that a request names to ask for an OpenPGP self-signature. The signature itself is RSA
+// PKCS #1 v1.5 with SHA-256.
 const Scheme = "openpgp-self-signature"
 
 // MaxUserID is the length of the longest user ID in bytes, which is enough for a name and an address.
 const MaxUserID = 256
 
-// Values of RFC 4880.
+// These values are defined by RFC 4880.
 const (
 	version4              = 4
 	algorithmRSA          = 1
@@ -29,7 +31,7 @@ const (
 	positiveCertification = 0x13
 	keyPrefix             = 0x99
 	userIDPrefix          = 0xb4
-	userIDHeader          = 5 // the prefix and a length of four bytes
+	userIDHeader          = 5 // bytes before a user ID: userIDPrefix and a four-byte length
 
 	critical          = 0x80
 	creationTime      = 2
@@ -39,12 +41,13 @@ const (
 	certifyAndSign    = 0x03
 )
 
-// ValidUserID reports whether a user ID is one line of text within the limit.
+// ValidUserID reports whether a user ID is one line of text, is not empty, and has at most MaxUserID bytes.
 func ValidUserID(id string) bool {
 	return id != "" && len(id) <= MaxUserID && utf8.ValidString(id) && !strings.ContainsFunc(id, unicode.IsControl)
 }
 
-// Message returns what a key signs to bind a user ID to itself. The signature has the key's creation time, so it never changes.
+// Message returns the bytes that a key signs to bind a user ID to itself. The key's creation time also serves as the time of the signature,
+// so the message is the same whenever it is built.
 func Message(public *rsa.PublicKey, created time.Time, userID string) []byte {
 	key := keyPacket(public, created)
 	fingerprint := sha1.Sum(key)
@@ -63,7 +66,7 @@ func Message(public *rsa.PublicKey, created time.Time, userID string) []byte {
 	)
 }
 
-// IsMessage reports whether the bytes are exactly the key's Message for some valid user ID.
+// IsMessage reports whether message is exactly what Message returns for this key and some valid user ID.
 func IsMessage(message []byte, public *rsa.PublicKey, created time.Time) bool {
 	size := len(message) - len(Message(public, created, ""))
 	if size <= 0 {
@@ -73,7 +76,7 @@ func IsMessage(message []byte, public *rsa.PublicKey, created time.Time) bool {
 	return ValidUserID(userID) && bytes.Equal(message, Message(public, created, userID))
 }
 
-// keyPacket returns the public key in the form in which it is hashed.
+// keyPacket encodes the public key as OpenPGP does when it hashes the key for a fingerprint or a signature.
 func keyPacket(public *rsa.PublicKey, created time.Time) []byte {
 	body := slices.Concat([]byte{version4}, seconds(created), []byte{algorithmRSA}, mpi(public.N), mpi(big.NewInt(int64(public.E))))
 	return slices.Concat([]byte{keyPrefix}, length16(len(body)), body)
