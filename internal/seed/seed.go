@@ -29,7 +29,8 @@ var given = flag.String("seed", "", "the `number` that chooses operations and fa
 func Value() (uint64, error) {
 	text := *given
 	if text == "" {
-		text = os.Getenv(variable) // not at start-up: the cache of go test records only what is read while tests run
+		// The variable is read here and not at start-up, because go test's cache notices only the variables that are read while tests run.
+		text = os.Getenv(variable)
 	}
 	if text == "" {
 		return 1, nil
@@ -41,7 +42,7 @@ func Value() (uint64, error) {
 	return seed, nil
 }
 
-// Of returns the seed. If the test fails, it prints the seed and how to repeat the run.
+// Of returns the seed for a test. If the test later fails, the seed is logged together with a command that repeats the run.
 func Of(t testing.TB) uint64 {
 	t.Helper()
 	seed, err := Value()
@@ -61,10 +62,11 @@ func Of(t testing.TB) uint64 {
 	return seed
 }
 
-// Stream returns the generator for one named party. Each party has its own generator, so that its draws do not affect other parties.
+// Stream returns a random number generator that depends only on the seed and the name. Give each participant in a test its own name, so
+// that the numbers that one participant draws do not change what the others draw.
 func Stream(seed uint64, name string) *rand.Rand {
 	sum := fnv.New64a()
-	_, _ = sum.Write([]byte(name)) // it never fails
+	_, _ = sum.Write([]byte(name)) // writing to a hash never fails
 	return rand.New(rand.NewPCG(seed, sum.Sum64()))
 }
 
