@@ -1,4 +1,4 @@
-// Package powercut gives tests the contents that an appended file can have after a power cut.
+// Package powercut simulates, for tests, what a power cut can leave of a file that was being appended to.
 //
 // Synced bytes survive. Of the unsynced bytes, the first few sectors may survive, and the rest is missing or reads as zeros.
 // Sectors that reach the disk out of order, and lost directory entries, are not modelled.
@@ -11,8 +11,9 @@ import (
 
 const sectorSize = 512
 
-// Images returns what may remain of content, whose first synced bytes were durable. The data ends at synced, or at any later sector
-// boundary. Each end gives three images: a truncated file, a file filled with zeros to its full size, and a file partly filled with zeros.
+// Images returns the contents that a file may have after a power cut. content is all that was written to the file, and synced is how many
+// of those bytes had been synced. The surviving data ends at synced, or at any later sector boundary. For each possible end, Images returns
+// three versions: one cut off there, one padded with zeros to the full size, and one padded part of the way.
 func Images(random *rand.Rand, content []byte, synced int) (images [][]byte) {
 	for end := synced; end < len(content); end += sectorSize - end%sectorSize {
 		lost := len(content) - end
