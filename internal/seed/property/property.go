@@ -1,5 +1,5 @@
-// Package property runs rapid's property tests from the seed of package seed. Left alone, rapid draws a new seed for every run, and
-// writes failing inputs into the source tree.
+// Package property runs property tests with the library rapid, and makes rapid use the seed from package seed. By default, rapid would draw
+// a new seed for every run, and write failing inputs into the source tree.
 package property
 
 import (
@@ -14,8 +14,8 @@ import (
 	"github.com/conclave-vault/conclave/internal/seed"
 )
 
-// configure sets rapid's flags once, because parallel tests read them. It reports whether rapid uses our seed. An explicit -rapid.seed
-// takes precedence, because rapid prints such a seed to start at the failing case.
+// configure sets rapid's flags, and reports whether rapid will use the seed from package seed. It runs only once, because parallel tests
+// read the flags. If the user has passed -rapid.seed, that seed is kept, because rapid prints this flag as the way to rerun a failing case.
 var configure = sync.OnceValues(func() (ours bool, err error) {
 	ours = true
 	flag.Visit(func(f *flag.Flag) { ours = ours && f.Name != "rapid.seed" })
@@ -27,7 +27,7 @@ var configure = sync.OnceValues(func() (ours bool, err error) {
 	return ours, errors.Join(err, flag.Set("rapid.nofailfile", "true"))
 })
 
-// Check is rapid.Check with the seed.
+// Check calls rapid.Check, with rapid's seed taken from package seed.
 func Check(t *testing.T, holds func(*rapid.T)) {
 	t.Helper()
 	ours, err := configure()
