@@ -1,9 +1,9 @@
-// Package stall bounds calls on files that may never answer, such as those on a hard NFS mount whose server is gone.
-// A node uses it for every path that its settings name outside the data directory.
+// Package stall puts a time limit on file operations that may hang forever, such as those on a hard NFS mount whose server is gone. A node
+// uses it for every configured path outside the data directory.
 //
-// Nothing interrupts such a system call, so each call runs in a goroutine that the caller abandons at a deadline.
-// Until an abandoned call has returned, further calls with the same path fail at once. A path therefore holds no more
-// threads than it had concurrent callers, and a retry never runs beside the attempt that it repeats.
+// A hung system call cannot be interrupted, so each call runs in its own goroutine, which the caller abandons at a deadline. Until an
+// abandoned call has returned, further calls with the same path fail at once. A hung path therefore blocks at most one thread for each
+// caller that was using it when it hung, and a retry never runs at the same time as the attempt that it repeats.
 //
 // An abandoned call may still take effect. After an error, the caller must not read variables that the call writes.
 package stall
@@ -23,25 +23,28 @@ import (
 var ErrHung = errors.New("does not answer")
 
 const (
-	// readLimit is shorter than the 15 seconds that the packaged unit gives a node to stop.
+	// readLimit is the time limit of a read. It is shorter than the 15 seconds that the packaged systemd unit gives a node to stop.
 	readLimit = 10 * time.Second
-	// writeLimit covers a dozen round trips and several fsyncs on a busy server.
+	// writeLimit is the initial time limit of a write. It is enough for a dozen round trips and several fsyncs on a busy file server.
 	writeLimit = time.Minute
-	// slowestRate, in bytes a second, extends writeLimit. The kernel accepts writes into its cache, and shows no progress while
-	// one fsync sends them all. More frequent fsyncs would make a mounted object store upload the file again each time.
+	// slowestRate is the lowest transfer rate that is tolerated, in bytes a second. A write's time limit grows by the time that its bytes
+	// take at this rate. That is necessary because the kernel accepts writes into its cache, and then shows no progress while one fsync
+	// sends them all. More frequent fsyncs are no solution, because a mounted object store would upload the file again each time.
 	slowestRate = 16 << 10
-	// cleanupTime lets a cancelled write remove its draft, or a cancelled program be reaped.
+	// cleanupTime is how long the caller still waits for a call after its context is cancelled. In that time, a write can remove its
+	// temporary file, or a program's process can be reaped.
 	cleanupTime = 2 * time.Second
 )
 
-// abandoned counts the abandoned calls that have not returned, by path. It is global because their threads belong to the whole process.
+// abandoned counts, for each path, the calls that were given up on and are still running. It is global because the threads that these calls
+// block belong to the whole process.
 var abandoned = struct {
 	sync.Mutex
 	calls map[string]int
 }{calls: map[string]int{}}
 
-// Read runs a call that examines path, or reads a small file there. A pipe or a terminal may wait for a person, so it
-// has no deadline.
+// Read runs a call that examines path or reads a small file there, and gives up after readLimit. If path is a pipe or a terminal, there is
+// no deadline, because the read may be waiting for a person.
 func Read[T any](ctx context.Context, path string, call func(path string) (T, error)) (T, error) {
 	var result, none T
 	read := func() (err error) {
@@ -60,7 +63,7 @@ func Read[T any](ctx context.Context, path string, call func(path string) (T, er
 	return result, nil
 }
 
-// Within runs a call with the caller's own time limit.
+// Within runs a call that uses path, and gives up after the given time limit.
 func Within(ctx context.Context, path string, limit time.Duration, call func() error) error {
 	return run(ctx, path, limit, 0, func(*Progress) error { return call() })
 }
@@ -70,11 +73,12 @@ func Write(ctx context.Context, path string, call func(*Progress) error) error {
 	return run(ctx, path, writeLimit, cleanupTime, call)
 }
 
-// Program runs a call that executes the named program, for as long as ctx allows. It first waits for the program's file,
-// because an exec that hangs would block the garbage collector, and with it the whole process.
+// Program runs a call that executes the named program. The program may run for as long as ctx allows. Before the call, Program
+// checks under a deadline that the program's file is reachable, because an exec that hangs would block the garbage collector, and
+// with it the whole process.
 func Program(ctx context.Context, name string, call func() error) error {
 	return run(ctx, name, readLimit, cleanupTime, func(p *Progress) error {
-		_, _ = exec.LookPath(name) // the call reports a missing program
+		_, _ = exec.LookPath(name) // only a hang matters here; if the program is missing, call reports that
 		return p.runUntimed(call)
 	})
 }
@@ -95,7 +99,8 @@ func run(ctx context.Context, path string, limit, cleanup time.Duration, call fu
 	p := &Progress{deadline: time.NewTimer(limit), limit: limit, cancelled: ctx.Err}
 	defer p.deadline.Stop()
 	done := make(chan error, 1)
-	counted := false // whether the call is counted in abandoned, whose lock guards this variable
+	// counted becomes true when this call is added to abandoned.calls. The mutex in abandoned guards it.
+	counted := false
 	go func() {
 		err := call(p)
 		abandoned.Lock()
@@ -128,20 +133,22 @@ func run(ctx context.Context, path string, limit, cleanup time.Duration, call fu
 	return why
 }
 
-// Progress moves the deadline of one call. It is not safe for concurrent use.
+// Progress lets a running call postpone its deadline for as long as it makes progress. It is not safe for concurrent use.
 type Progress struct {
 	deadline  *time.Timer
 	limit     time.Duration
 	cancelled func() error
 }
 
-// Transfer restarts the deadline. It also extends the limit, for the rest of the call, by the time that the given bytes may take.
+// Transfer announces that the call is about to transfer the given number of bytes, and restarts the call's timer. For the rest of the call,
+// the time limit is longer by the time that these bytes take at slowestRate.
 func (p *Progress) Transfer(bytes int) {
 	p.limit += time.Duration(bytes) * (time.Second / slowestRate)
 	p.deadline.Reset(p.limit)
 }
 
-// Stream lets produce write to w. Only time spent in w counts towards the deadline. Writes fail once the call is cancelled or abandoned.
+// Stream calls produce with a writer that forwards to w. Only the time spent writing to w counts towards the deadline, so produce itself
+// may be slow. Writes fail once the call is cancelled or abandoned.
 func (p *Progress) Stream(w io.Writer, produce func(io.Writer) error) error {
 	return p.runUntimed(func() error { return produce(timedWriter{w, p}) })
 }
