@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// Shell is a set of quoting rules.
+// Shell selects the quoting rules for a command: those of a POSIX shell, or those of PowerShell.
 type Shell bool
 
 const (
@@ -16,14 +16,14 @@ const (
 	POSIX Shell = false
 	// PowerShell is the syntax of the shell of Windows.
 	PowerShell Shell = true
-	// Local is the shell of this system. No node runs on Windows, so all nodes print the same text.
+	// Local is the shell of the operating system that this program runs on. No node runs on Windows, so all nodes quote in the same way.
 	Local Shell = runtime.GOOS == "windows"
 )
 
-// PowerShell ends a string at typographic quotes too.
+// powerShellQuotes escapes single quotes by doubling them. It includes typographic quotes, because they also end a PowerShell string.
 var powerShellQuotes = strings.NewReplacer("'", "''", "‘", "‘‘", "’", "’’", "‚", "‚‚", "‛", "‛‛")
 
-// Quote returns the text in single quotes, as a script needs it.
+// Quote returns the text in single quotes, for use in a script. Unlike Word, it always adds the quotes.
 func (s Shell) Quote(text string) string {
 	if s == PowerShell {
 		return "'" + powerShellQuotes.Replace(text) + "'"
@@ -44,7 +44,9 @@ func (s Shell) Word(text string) string {
 
 // isPlain reports whether the text needs no quotes, because none of its characters is special to the shell.
 func (s Shell) isPlain(text string) bool {
-	anywhere, inside := "_./:-+@,%", "=~" // zsh expands =NAME, and bash expands ~ also after = and :
+	// The characters in anywhere are always safe. Those in inside are safe only after a letter or a digit, because zsh expands =NAME, and
+	// bash expands ~ at the start of a word and also after = and :.
+	anywhere, inside := "_./:-+@,%", "=~"
 	if s == PowerShell {
 		anywhere, inside = `_./:-\`, "=~+@"
 	}
@@ -66,8 +68,8 @@ func isInvisible(r rune) bool {
 	return r == utf8.RuneError || r == blankBraille || !unicode.IsPrint(r) || unicode.Is(unicode.Other_Default_Ignorable_Code_Point, r)
 }
 
-// dollarQuote uses the dollar-single-quotes of POSIX.1-2024 for what does not survive being copied from a terminal or a web page:
-// control characters, invisible characters, malformed UTF-8 and repeated spaces.
+// dollarQuote quotes text in the $'…' form of POSIX.1-2024. It writes octal escapes for the characters that would not survive being copied
+// from a terminal or a web page: control characters, invisible characters, malformed UTF-8 and repeated spaces.
 func dollarQuote(text string) string {
 	line := []byte("$'")
 	for len(text) > 0 {

@@ -1,7 +1,8 @@
-// Package suggest builds the commands that alerts, errors, hints and reports tell a user to run. A shell and Conclave's own
-// parser read each argument back unchanged, whatever characters it has.
+// Package suggest builds the commands that alerts, errors, hints and reports tell a user to run. It quotes each argument so that the
+// argument passes unchanged through a shell and Conclave's own parser, whatever characters it has.
 //
-// The package is pure, so every layer may import it. Its output is for people: it belongs in no event and no signed message.
+// The package has no side effects, so every layer may import it. Its output is only for people to read, and must not go into an
+// event or a signed message.
 package suggest
 
 import (
@@ -15,12 +16,14 @@ import (
 //
 //	suggest.Command("conclave key suspend %s --reason %s", name, reason)
 //
-// The pattern is a constant. Its words without a formatting verb are printed unchanged. A word with a verb (such as %s or %d, without an
-// index, and never %q) becomes exactly one argument, and is quoted if necessary. A Part that fills a whole word adds its own words. The
-// word after a flag is treated as the flag's value, so write positional arguments before a flag that takes no value.
+// The pattern must be a constant. A word of the pattern that has no formatting verb is printed unchanged. A word with a verb becomes
+// exactly one argument, and is quoted if necessary. Use verbs such as %s or %d, but never %q or an argument index. If a word is just %s and
+// its value is a Part, the word is replaced by that Part's arguments.
+//
+// The word after a flag is treated as the flag's value, so write positional arguments before a flag that takes no value.
 func Command(pattern string, values ...any) string { return Args(pattern, values...).String() }
 
-// Part is a sequence of arguments, such as a flag that a command has only sometimes. The zero Part adds nothing.
+// Part is a sequence of arguments that can be inserted into a command, such as an optional flag. The zero Part inserts no arguments.
 type Part []word
 
 // word is one argument, before quoting.
@@ -32,16 +35,16 @@ type word struct {
 type wordKind int
 
 const (
-	literal  wordKind = iota // from a pattern, and never quoted
-	value                    // quoted, and never read as a flag
-	verbatim                 // quoted, but read as a flag if it begins with a dash
+	literal  wordKind = iota // a fixed word of a pattern; never quoted
+	value                    // a caller's value; quoted if necessary, and never treated as a flag
+	verbatim                 // quoted if necessary, and treated as a flag if it begins with a dash
 )
 
 func (w word) isFlag() bool { return w.kind != value && w.hasDash() }
 
 func (w word) hasDash() bool { return len(w.text) > 1 && w.text[0] == '-' }
 
-// Args returns a part of a command. The pattern is as for Command.
+// Args formats a sequence of arguments that can be inserted into a command. The pattern follows the same rules as in Command.
 func Args(pattern string, values ...any) Part {
 	if false {
 		_ = fmt.Sprintf(pattern, values...) // makes go vet check the callers' patterns
@@ -60,7 +63,7 @@ func Args(pattern string, values ...any) Part {
 	return part
 }
 
-// expand fills in one word of a pattern.
+// expand substitutes values for the formatting verbs in one word of a pattern, and returns the resulting arguments.
 func expand(field string, values []any) Part {
 	if field == "%s" && len(values) == 1 {
 		if part, ok := values[0].(Part); ok {
@@ -73,7 +76,8 @@ func expand(field string, values []any) Part {
 	return Part{{fmt.Sprintf(field, values...), value}}
 }
 
-// Words returns arguments that are already in the form that their program reads, such as the arguments of the running process.
+// Words makes a Part from arguments that are already complete, such as those of the running process. An argument that begins
+// with a dash remains a flag.
 func Words(args ...string) Part {
 	part := make(Part, len(args))
 	for i, arg := range args {
@@ -82,7 +86,7 @@ func Words(args ...string) Part {
 	return part
 }
 
-// Each repeats a pattern, which has one verb, for each of the values. Use it for a repeatable flag.
+// Each formats the pattern once for each value, and joins the results. The pattern must have one verb. Use it for a repeatable flag.
 func Each[S ~string](pattern string, values []S) (part Part) {
 	for _, v := range values {
 		part = append(part, Args(pattern, v)...)
@@ -95,8 +99,8 @@ func (p Part) With(pattern string, values ...any) Part {
 	return slices.Concat(p, Args(pattern, values...))
 }
 
-// Fill replaces a placeholder, such as NAME, with a value in a text that contains finished commands. It does not change longer words or
-// quoted arguments, because they are users' text. The value must not begin with a dash.
+// Fill replaces a placeholder such as NAME with a value, in a text whose commands are already formatted. It replaces only whole, unquoted
+// words, because a longer word or a quoted argument that contains the placeholder came from a user. The value must not begin with a dash.
 func Fill(text, placeholder, value string) string {
 	return argument.ReplaceAllStringFunc(text, func(found string) string {
 		if rest, is := strings.CutPrefix(found, " "+placeholder); is && strings.Trim(rest, ".,;:)") == "" {
@@ -109,7 +113,8 @@ func Fill(text, placeholder, value string) string {
 // argument matches a space and the word after it.
 var argument = regexp.MustCompile(` (\$?('[^']*'|\\')+|\S+)`)
 
-// List returns the value of a flag that splits at commas. Use it for a single item too.
+// List joins items into the value of a flag that takes a comma-separated list. Use it even for a single item, which may
+// contain a comma and need quotes.
 func List[S ~string](items ...S) string {
 	fields := make([]string, len(items))
 	for i, item := range items {
@@ -127,8 +132,8 @@ func (p Part) String() string { return p.For(Local) }
 
 // For returns the arguments as a line for the given shell.
 //
-// A value that begins with a dash must not be read as a flag. It is joined to its flag by "=". If it is positional, it and the
-// positional arguments after it move to the end, behind "--".
+// A value that begins with a dash needs care, so that it is not read as a flag. A flag's value is joined to the flag by "=". A positional
+// value moves to the end of the line, behind "--", together with all later positional arguments.
 func (p Part) For(shell Shell) string {
 	var line, last []string
 	for i, w := range p {
