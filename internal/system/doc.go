@@ -9,5 +9,6 @@ package system
 type Inode struct {
 	Device, Number uint64
 	UID, GID       int
-	Allocated      int64 // bytes; less than the size if the file has holes
+	// Allocated is the disk space that the file occupies, in bytes. It is less than the file's size if the file has holes.
+	Allocated int64
 }

@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Allocate gives a file blocks for its first size bytes, and makes it at least that long.
+// Allocate reserves disk space for the first size bytes of a file, and extends the file if it is shorter than that.
 func Allocate(f *os.File, size int64) error { return unix.Fallocate(int(f.Fd()), 0, 0, size) }
 
-// AllocateAhead is Allocate, but leaves the file's length as it is.
+// AllocateAhead reserves disk space for the first size bytes of a file, without changing the file's length.
 func AllocateAhead(f *os.File, size int64) error {
 	return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, size)
 }
@@ -22,10 +22,10 @@ func PunchHole(f *os.File, offset, size int64) error {
 	return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, offset, size)
 }
 
-// DropCache asks the kernel to forget what it has cached of a file.
+// DropCache asks the kernel to drop a file's pages from the page cache.
 func DropCache(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }
 
-// MemoryFile creates a file that is on no disk.
+// MemoryFile creates an anonymous file that exists only in memory.
 func MemoryFile(name string) (*os.File, error) {
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)
 	if err != nil {
@@ -34,7 +34,7 @@ func MemoryFile(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// DiskSpace returns the bytes that this user may still use on a directory's file system, and its size.
+// DiskSpace returns the free and the total bytes of the file system that holds dir. free counts only the space available to this user.
 func DiskSpace(dir string) (free, total uint64, err error) {
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil {
@@ -43,7 +43,7 @@ func DiskSpace(dir string) (free, total uint64, err error) {
 	return s.Bavail * uint64(s.Bsize), s.Blocks * uint64(s.Bsize), nil
 }
 
-// OpenPath opens a directory only to refer to it, which needs no permission to read it.
+// OpenPath opens a directory with O_PATH. The result only identifies the directory, so the caller needs no permission to read it.
 func OpenPath(dir string) (*os.File, error) { return os.OpenFile(dir, unix.O_PATH|unix.O_DIRECTORY, 0) }
 
 // OwnGroup makes cmd start in a process group of its own, which the terminal's signals do not reach.

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// These are described in node_linux.go. The commands that would call them refuse to run on this system.
+// These stubs stand in for the functions that node_linux.go documents. The commands that need them refuse to run on other systems.
 
 func Allocate(*os.File, int64) error                   { return errors.ErrUnsupported }
 func AllocateAhead(*os.File, int64) error              { return errors.ErrUnsupported }

@@ -2,7 +2,7 @@ package system
 
 import "golang.org/x/sys/unix"
 
-// Peer returns the process at the other end of a Unix socket, and its user.
+// Peer returns the process ID and the user ID of the process at the other end of a Unix socket.
 func Peer(socket uintptr) (pid, uid int, err error) {
 	who, err := unix.GetsockoptUcred(int(socket), unix.SOL_SOCKET, unix.SO_PEERCRED)
 	if err != nil {

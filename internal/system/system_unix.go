@@ -12,10 +12,10 @@ import (
 	"syscall"
 )
 
-// NoFollow is the flag of os.OpenFile that does not follow a symbolic link.
+// NoFollow is a flag that stops os.OpenFile from following a symbolic link.
 const NoFollow = syscall.O_NOFOLLOW
 
-// On Windows, these errors have numbers that differ from the constants in package syscall.
+// Use these errors instead of the constants in package syscall, which do not match the error numbers that Windows returns.
 const (
 	ErrBrokenPipe         = syscall.EPIPE
 	ErrConnectionRefused  = syscall.ECONNREFUSED
@@ -32,7 +32,7 @@ func InodeOf(info fs.FileInfo) (Inode, bool) {
 	return Inode{Device: uint64(s.Dev), Number: s.Ino, UID: int(s.Uid), GID: int(s.Gid), Allocated: s.Blocks * 512}, true
 }
 
-// SyncDir makes the names in a directory durable.
+// SyncDir flushes a directory to disk, so that the files that were created, renamed or removed in it stay so after a crash.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -41,7 +41,7 @@ func SyncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// Shell prepares a command line that the user wrote for the system's shell.
+// Shell returns a Cmd that runs a user's command line in the system's shell.
 func Shell(ctx context.Context, line string) *exec.Cmd {
 	return exec.CommandContext(ctx, "/bin/sh", "-c", line)
 }
@@ -60,5 +60,5 @@ func Browse(address string) error {
 	return nil
 }
 
-// Inherited returns the file that the parent process has passed as a descriptor.
+// Inherited returns the open file that this process inherited from its parent as descriptor fd.
 func Inherited(fd int, name string) (*os.File, error) { return os.NewFile(uintptr(fd), name), nil }

@@ -26,10 +26,12 @@ const (
 
 func InodeOf(fs.FileInfo) (Inode, bool) { return Inode{}, false }
 
-// SyncDir does nothing, because Windows cannot flush a directory. Package wholefile asks for renames that are written through.
+// SyncDir does nothing, because Windows cannot flush a directory. Instead, package wholefile makes its renames durable with the
+// flag MOVEFILE_WRITE_THROUGH.
 func SyncDir(string) error { return nil }
 
-// Shell uses cmd.exe. It builds the command line itself, because cmd.exe does not understand the quoting of package exec.
+// Shell returns a Cmd that runs a user's command line in cmd.exe. It builds the raw command line itself, because cmd.exe does not
+// understand the quoting of package exec.
 func Shell(ctx context.Context, line string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, cmp.Or(os.Getenv("ComSpec"), "cmd.exe"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{CmdLine: `cmd.exe /d /s /c "` + line + `"`}
@@ -44,7 +46,8 @@ func Browse(address string) error {
 	return windows.ShellExecute(0, nil, target, nil, nil, windows.SW_SHOWNORMAL)
 }
 
-// Inherited supports only standard input. Any other number would be treated as a handle, which could belong to the Go runtime.
+// Inherited returns standard input if fd is 0, and fails otherwise. Windows would treat any other number as a handle, and that handle could
+// belong to the Go runtime.
 func Inherited(fd int, _ string) (*os.File, error) {
 	if fd != 0 {
 		return nil, fmt.Errorf("a program on Windows has no descriptor %d; use 0 for standard input, or a file", fd)
