@@ -8,21 +8,23 @@ import (
 	"testing"
 )
 
-// Runner is a [testing.M].
+// Runner is the method of [testing.M] that a Suite needs.
 type Runner interface{ Run() int }
 
 // Suite runs the tests of a package that has long tests.
 type Suite struct {
-	m     Runner
-	short string // the pattern of the only tests that run under -short; empty if each test decides for itself
+	m Runner
+	// short is a -run pattern that selects the tests to run under -short. If it is empty, each long test must skip itself.
+	short string
 }
 
-// Long returns a Suite that runs as under -short, unless the user asks for the long tests:
+// Long returns a Suite for a package that has long tests. The Suite turns on -short, unless the user asks for the long tests:
 //
 //	func TestMain(m *testing.M) { os.Exit(testgate.Long(m).Run()) }
 func Long(m Runner) Suite { return Suite{m: m} }
 
-// AllBut declares every test long except the named tests, so that long tests need not skip themselves. A -run flag overrides it.
+// AllBut marks every test in the package as long, except the named tests. The long tests then need no code to skip themselves. A -run flag
+// overrides this selection.
 func (s Suite) AllBut(short ...string) Suite {
 	s.short = "^(" + strings.Join(short, "|") + ")$"
 	return s

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Missing ends a test because this machine lacks something that the test needs.
+// Missing skips a test because this machine lacks something that the test needs. Under scripts/test.sh, it fails the test instead.
 func Missing(t testing.TB, what string) {
 	t.Helper()
 	if currentPart() != "" {
@@ -17,7 +17,7 @@ func Missing(t testing.TB, what string) {
 
 const howToInstall = ", which ./scripts/packages.sh installs"
 
-// NeedProgram ends the test unless all of the programs are in PATH.
+// NeedProgram calls Missing, which ends the test, unless all of the named programs are in PATH.
 func NeedProgram(t testing.TB, names ...string) {
 	t.Helper()
 	for _, name := range names {
@@ -27,7 +27,8 @@ func NeedProgram(t testing.TB, names ...string) {
 	}
 }
 
-// NeedFile returns the first file that matches one of the patterns. If there is none, it ends the test and names the Debian package.
+// NeedFile returns the first file that matches one of the glob patterns. If no file matches, it ends the test with a message that names the
+// Debian package to install.
 func NeedFile(t testing.TB, debianPackage string, patterns ...string) string {
 	t.Helper()
 	for _, pattern := range patterns {
