@@ -18,8 +18,8 @@ import (
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
-// Passphrase returns the passphrase of a file, which the caller wipes. It is called only if the file is encrypted. A nil Passphrase means
-// that no passphrase is available.
+// Passphrase is a callback that supplies the passphrase of a file. It is called only if the file is encrypted, and its caller wipes the
+// result. A nil Passphrase means that no passphrase is available.
 type Passphrase func() ([]byte, error)
 
 var (
@@ -29,11 +29,12 @@ var (
 	ErrPassphrase = errors.New("the passphrase is wrong")
 )
 
-// These patterns match the first bytes of DER files, written in hexadecimal.
+// These patterns recognise the format of a DER file. They are matched against the file's first bytes, written in hexadecimal.
 var (
-	startPKCS12    = lazyregexp.New(`^30(80|82....|83......)02010330`)
-	startPKCS7     = lazyregexp.New(`^30.{2,8}06092a864886f70d010702`)
-	startEncrypted = lazyregexp.New(`^30.{6,12}06(092a864886f70d0105|0a2a864886f70d010c01)`) // a scheme of PKCS #5 or PKCS #12
+	startPKCS12 = lazyregexp.New(`^30(80|82....|83......)02010330`)
+	startPKCS7  = lazyregexp.New(`^30.{2,8}06092a864886f70d010702`)
+	// An encrypted private key begins with the object identifier of an encryption scheme from PKCS #5 or PKCS #12.
+	startEncrypted = lazyregexp.New(`^30.{6,12}06(092a864886f70d0105|0a2a864886f70d010c01)`)
 )
 
 func startsLike(file []byte, pattern *lazyregexp.Regexp) bool {
@@ -42,9 +43,9 @@ func startsLike(file []byte, pattern *lazyregexp.Regexp) bool {
 	return pattern.Match(head)
 }
 
-// Unpack returns the content of a container as PEM blocks without encryption: PKCS #7, PKCS #12, an encrypted private key, an OpenSSH
-// private key or a JSON Web Key. The certificates of a container are ordered as a chain. It returns a copy of any other
-// file, unchanged. The caller wipes the result.
+// Unpack converts a file of keys or certificates into unencrypted PEM blocks. It understands PKCS #7, PKCS #12, encrypted private keys,
+// OpenSSH private keys and JSON Web Keys, and puts the certificates that it extracts in chain order. For a file in any other format, it
+// returns an unchanged copy. The caller must wipe the result.
 func Unpack(file []byte, passphrase Passphrase) ([]byte, error) {
 	blocks, packed, err := unpack(file, passphrase)
 	defer wipe(blocks)
@@ -62,7 +63,8 @@ func encode(blocks []*pem.Block) []byte {
 	for _, block := range blocks {
 		size += 2*len(block.Bytes) + 256
 	}
-	text := make([]byte, 0, size) // a buffer that grows would leave copies of a secret behind
+	// The buffer is allocated at its full size, because growing it would leave copies of a secret behind in memory.
+	text := make([]byte, 0, size)
 	for _, block := range blocks {
 		one := pem.EncodeToMemory(block)
 		text = append(text, one...)
@@ -88,7 +90,7 @@ func unpack(file []byte, passphrase Passphrase) (all []*pem.Block, packed bool, 
 }
 
 func unpackPEM(file []byte, passphrase Passphrase) (all []*pem.Block, packed bool, err error) {
-	blocks, _ := PEM(file) // the caller's parser reports a damaged file
+	blocks, _ := PEM(file) // the error is ignored, because the caller's own parser reports a damaged file
 	defer wipe(blocks)
 	for _, block := range blocks {
 		var inside []*pem.Block
@@ -114,7 +116,8 @@ func unpackPEM(file []byte, passphrase Passphrase) (all []*pem.Block, packed boo
 	return all, packed, err
 }
 
-// ask returns the passphrase. If p is nil, the error names the encrypted object (what) and the command that decrypts it (cure).
+// ask calls p to get the passphrase. If p is nil, ask returns ErrLocked with advice for the user. In that advice, what names the encrypted
+// object, and cure is a command that decrypts it.
 func (p Passphrase) ask(what, cure string) ([]byte, error) {
 	if p == nil {
 		return nil, fmt.Errorf("%s is %w; to decrypt it: %s", what, ErrLocked, cure)
@@ -171,21 +174,22 @@ func AsChain(given []*x509.Certificate) []*x509.Certificate {
 	return all
 }
 
-// recoverAsDamaged turns a library's panic into an error. The libraries for PKCS #7 and PKCS #8 index their input without checking its
-// length.
+// recoverAsDamaged, when deferred, turns a panic into an error that says that the input is damaged. The libraries for PKCS #7 and PKCS #8
+// can panic, because they index their input without checking its length.
 func recoverAsDamaged(what string, err *error) {
 	if recover() != nil {
 		*err = fmt.Errorf("%s is damaged or cut off", what)
 	}
 }
 
-// isPKCS7 checks a block's content as well as its type, because Windows labels PKCS #7 data as CERTIFICATE.
+// isPKCS7 reports whether a PEM block holds PKCS #7 data. It checks the content as well as the block's type, because Windows labels
+// such data as CERTIFICATE.
 func isPKCS7(block *pem.Block) bool {
 	return block.Type == "PKCS7" || block.Type == "CMS" || startsLike(block.Bytes, startPKCS7)
 }
 
-// WithoutPKCS7 replaces each block of PKCS #7 with its certificates. It is for a server, which must not run a key derivation whose cost
-// a caller chooses, and so cannot call Unpack.
+// WithoutPKCS7 replaces each PKCS #7 block with the certificates that it contains. Servers use it instead of Unpack, because Unpack may run
+// a key derivation whose cost is chosen by the sender of the file.
 func WithoutPKCS7(blocks []*pem.Block) (all []*pem.Block, err error) {
 	for _, block := range blocks {
 		inside := []*pem.Block{block}
@@ -259,7 +263,8 @@ func openPKCS8(der []byte, passphrase Passphrase) (_ []*pem.Block, err error) {
 	switch {
 	case err == nil:
 		return keyBlock(key)
-	// The library has no sentinel error, and cannot tell a wrong passphrase from an unsupported key type.
+	// The library has no sentinel error, so the message is matched. The library gives the same message for a wrong passphrase and
+	// for an unsupported key type.
 	case len(secret) == 0 || strings.Contains(err.Error(), "incorrect password"):
 		return nil, fmt.Errorf("%w, or the key is not RSA, Ed25519, X25519 or on a NIST curve; decrypt such a key with: %s",
 			ErrPassphrase, decryptKeyCommand)
@@ -268,7 +273,8 @@ func openPKCS8(der []byte, passphrase Passphrase) (_ []*pem.Block, err error) {
 		decryptKeyCommand)
 }
 
-// openRFC1423 reads what openssl genrsa -aes256 wrote before version 3. Many existing CAs keep their key in this form.
+// openRFC1423 decrypts a private key in the legacy PEM encryption of RFC 1423, which openssl genrsa -aes256 wrote before OpenSSL 3. Many
+// existing CAs keep their key in this form.
 func openRFC1423(block *pem.Block, passphrase Passphrase) ([]*pem.Block, error) {
 	secret, err := passphrase.ask("the private key", decryptKeyCommand)
 	if err != nil {
@@ -280,7 +286,8 @@ func openRFC1423(block *pem.Block, passphrase Passphrase) ([]*pem.Block, error) 
 	if err != nil && !errors.Is(err, x509.IncorrectPasswordError) {
 		return nil, fmt.Errorf("the private key is damaged, or its encryption is not supported (%w); decrypt it with: %s", err, decryptKeyCommand)
 	}
-	if err != nil || !isSequence(der) { // a wrong passphrase gives good padding once in 256 tries
+	// A wrong passphrase passes the padding check once in 256 tries, so the result must also look like DER.
+	if err != nil || !isSequence(der) {
 		clear(der)
 		return nil, ErrPassphrase
 	}

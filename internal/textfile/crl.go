@@ -6,7 +6,7 @@ import (
 	"fmt"
 )
 
-// RevocationList returns the one CRL in a file, PEM or DER. It does not check the signature.
+// RevocationList parses a PEM or DER file that must contain exactly one CRL. It does not check the CRL's signature.
 func RevocationList(file []byte) (*x509.RevocationList, error) {
 	blocks, err := PEM(file)
 	switch {

@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
-// SecretBlock is the type of the block in which Unpack returns a symmetric JSON Web Key.
+// SecretBlock is the PEM block type that Unpack uses for the secret of a symmetric JSON Web Key.
 const SecretBlock = "SECRET KEY"
 
 var jwkStart = lazyregexp.New(`(?s)^\s*\{.*"kty"\s*:`)
@@ -27,7 +27,8 @@ func isJWK(file []byte) bool {
 	return jwkStart.Match(text)
 }
 
-// openJWK reads a JSON Web Key (RFC 7517), or a set with exactly one key. For a public key with a chain (x5c), it returns that chain.
+// openJWK converts a JSON Web Key (RFC 7517), or a key set with exactly one key, into PEM blocks. If the key is a public key with a
+// certificate chain (x5c), openJWK returns the certificates instead of the key.
 func openJWK(file []byte) ([]*pem.Block, error) {
 	text := Unmarked(file)
 	defer clear(text)
@@ -68,8 +69,8 @@ func openJWK(file []byte) ([]*pem.Block, error) {
 	return []*pem.Block{{Type: "PUBLIC KEY", Bytes: der}}, err
 }
 
-// hasMismatchedPublicKey reports whether the JWK's public members do not belong to its private key. For RSA, the library checks this
-// itself.
+// hasMismatchedPublicKey reports whether the public key in a JSON Web Key does not belong to the private key beside it. RSA keys are not
+// checked here, because go-jose has already checked them.
 func hasMismatchedPublicKey(jwk jose.JSONWebKey) bool {
 	switch key := jwk.Key.(type) {
 	case ed25519.PrivateKey:

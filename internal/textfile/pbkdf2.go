@@ -3,7 +3,7 @@ package textfile
 import (
 	"crypto"
 	"crypto/pbkdf2"
-	_ "crypto/sha1" // the default of RFC 8018
+	_ "crypto/sha1" // SHA-1 is PBKDF2's default hash in RFC 8018
 	_ "crypto/sha256"
 	_ "crypto/sha512"
 	"crypto/x509/pkix"
@@ -14,11 +14,12 @@ import (
 	"github.com/youmark/pkcs8"
 )
 
-// maxIterations bounds PBKDF2 to a few seconds, and is far above the counts that tools write. A damaged count could otherwise take days.
+// maxIterations limits PBKDF2 to a few seconds of work. Without it, a damaged iteration count in a key file could take days. The limit is
+// far above the counts that real tools write.
 const maxIterations = 20_000_000
 
-// pbkdf2Parameters are the parameters of RFC 8018 appendix A.2. They replace the library's type, which lacks the optional
-// key length, SHA-384 and SHA-512.
+// pbkdf2Parameters holds the PBKDF2 parameters of RFC 8018 appendix A.2. It replaces the pkcs8 library's own type, which does not support
+// the optional key length, SHA-384 or SHA-512.
 type pbkdf2Parameters struct {
 	Salt       []byte
 	Iterations int

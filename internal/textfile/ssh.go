@@ -15,7 +15,7 @@ import (
 
 var errKeyMismatch = errors.New("the public key in the file does not match the private key")
 
-// openSSH reads what ssh-keygen writes.
+// openSSH converts a private key in OpenSSH's format, as ssh-keygen writes it, into an unencrypted PKCS #8 block.
 func openSSH(block *pem.Block, passphrase Passphrase) ([]*pem.Block, error) {
 	text := pem.EncodeToMemory(block)
 	defer clear(text)
@@ -55,11 +55,12 @@ func openSSH(block *pem.Block, passphrase Passphrase) ([]*pem.Block, error) {
 
 const beginSSH2, endSSH2 = "---- BEGIN SSH2 PUBLIC KEY ----", "---- END SSH2 PUBLIC KEY ----"
 
-// OpenSSHLine returns a public key in the format of RFC 4716, which PuTTY and commercial servers write, as a line of authorized_keys.
-// It returns any other file as Unmarked does.
+// OpenSSHLine converts an SSH public key from the format of RFC 4716 into a line of authorized_keys. PuTTY and commercial servers write
+// that format. For any other file, OpenSSHLine returns the result of Unmarked.
 func OpenSSHLine(file []byte) ([]byte, error) {
 	text := Unmarked(file)
-	before, rest, found := strings.Cut(strings.ReplaceAll(string(text), "\u00a0", " "), beginSSH2) // a web page may have changed the spaces
+	// A key that was copied from a web page may have non-breaking spaces in place of its spaces.
+	before, rest, found := strings.Cut(strings.ReplaceAll(string(text), "\u00a0", " "), beginSSH2)
 	if !found {
 		return text, nil
 	}
@@ -71,7 +72,8 @@ func OpenSSHLine(file []byte) ([]byte, error) {
 		return nil, errors.New("the file must contain one key and nothing else")
 	}
 	var body strings.Builder
-	continued := false // §3.3: a header has a colon, and continues after a backslash
+	// Header lines are skipped. A header contains a colon, and continues on the next line if it ends with a backslash (RFC 4716 §3.3).
+	continued := false
 	for _, line := range strings.FieldsFunc(inside, func(r rune) bool { return r == '\r' || r == '\n' }) {
 		line = strings.TrimSpace(line)
 		if continued || strings.Contains(line, ":") {
