@@ -1,5 +1,5 @@
-// Package vaulttext reads and writes a ciphertext in the text form of Vault's API, vault:vVERSION:BASE64, for the protocols that
-// carry ciphertexts as bytes.
+// Package vaulttext reads and writes ciphertexts in the text form of Vault's API, vault:vVERSION:BASE64. It lets the protocols that carry
+// ciphertexts as bytes handle that form too.
 package vaulttext
 
 import (
@@ -8,11 +8,12 @@ import (
 	"strconv"
 )
 
-// StrictOption is the mount option that refuses the parameter encryption_context where it would not be bound to the ciphertext, as with
-// every ciphertext in this form. The state machine stores the option like any other option that it does not know.
+// StrictOption is the name of a mount option. If the option is on, the mount refuses a request whose parameter encryption_context would not
+// be bound to the ciphertext. That parameter is never bound to a ciphertext in Vault's text form. The state machine does not interpret the
+// option, and stores it like any other unknown option.
 const StrictOption = "strict_encryption_context"
 
-// Prefix begins the text form.
+// Prefix begins every ciphertext in Vault's text form.
 const Prefix = "vault:v"
 
 // afterPrefix returns the text after Prefix. It ignores a byte order mark and surrounding white space, which a file may add.
@@ -20,13 +21,14 @@ func afterPrefix(text []byte) ([]byte, bool) {
 	return bytes.CutPrefix(bytes.Trim(bytes.TrimPrefix(text, []byte("\ufeff")), " \t\r\n"), []byte(Prefix))
 }
 
-// HasPrefix reports whether the bytes begin like the text form.
+// HasPrefix reports whether text begins like a ciphertext in Vault's text form. It does not check the rest.
 func HasPrefix(text []byte) bool {
 	_, found := afterPrefix(text)
 	return found
 }
 
-// Parse returns the key version, which is never 0, and the decoded bytes. It reports false unless the whole text is well formed.
+// Parse splits a ciphertext of the form vault:vVERSION:BASE64 into its key version and its decoded bytes. The version is never 0. ok is
+// false unless the whole text is well formed.
 func Parse(text []byte) (version uint32, body []byte, ok bool) {
 	rest, found := afterPrefix(text)
 	if !found {
@@ -40,7 +42,7 @@ func Parse(text []byte) (version uint32, body []byte, ok bool) {
 	if body, err = base64.StdEncoding.AppendDecode([]byte{}, encoded); err != nil {
 		return 0, nil, false
 	}
-	return max(uint32(n), 1), body, true // the first releases of Vault counted from 0
+	return max(uint32(n), 1), body, true // v0 means version 1, because the first releases of Vault counted from 0
 }
 
 // Format is the inverse of Parse.
