@@ -12,17 +12,19 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// opening is the set of rights by which an account can read or change a file's content, or give itself that right.
+// opening is the set of access rights that count as access to a file. Each lets an account read or change the file's content, or grant
+// itself the right to do so.
 const opening = windows.FILE_READ_DATA | windows.FILE_WRITE_DATA | windows.FILE_APPEND_DATA | windows.WRITE_DAC | windows.WRITE_OWNER |
 	windows.GENERIC_READ | windows.GENERIC_WRITE | windows.GENERIC_ALL
 
-// privileged lists the accounts that correspond to root on Unix, or that stand for the file's owner. The access list of every file in a
-// user's profile names the first two.
+// privileged lists the accounts that may have access to a secret file, because they correspond to root on Unix or stand for the file's
+// owner. The first two, SYSTEM and Administrators, have access to every file in a user's profile.
 var privileged = []windows.WELL_KNOWN_SID_TYPE{
 	windows.WinLocalSystemSid, windows.WinBuiltinAdministratorsSid, windows.WinCreatorOwnerSid, windows.WinCreatorOwnerRightsSid,
 }
 
-// appContainers is the prefix of the accounts of sandboxed apps. They get access only where their user has it too.
+// appContainers is the prefix of the security identifiers of sandboxed apps. These accounts are harmless in an access list, because an app
+// gets access only if the user who runs it has access too.
 const appContainers = "S-1-15-"
 
 func thisUser() (*windows.SID, error) {
@@ -33,7 +35,8 @@ func thisUser() (*windows.SID, error) {
 	return token.User.Sid, nil
 }
 
-// onlyThisUser returns an access list that inherits nothing, and gives full control to the user and to the system, which makes backups.
+// onlyThisUser returns the access list for a new secret file. The list gives full control to the current user, and to the SYSTEM account,
+// which makes backups. It inherits no entries from the folder.
 func onlyThisUser() (*windows.SECURITY_DESCRIPTOR, error) {
 	me, err := thisUser()
 	if err != nil {
@@ -42,7 +45,8 @@ func onlyThisUser() (*windows.SECURITY_DESCRIPTOR, error) {
 	return windows.SecurityDescriptorFromString("D:P(A;;FA;;;" + me.String() + ")(A;;FA;;;SY)")
 }
 
-// CheckPrivate refuses a secret's file or folder if its access list admits anyone but the owner, this user and the privileged accounts.
+// CheckPrivate returns an error if other accounts can open a file or folder that holds a secret. The access list may admit only the owner,
+// the current user and the privileged system accounts.
 func CheckPrivate(path string, _ fs.FileInfo) error {
 	others, err := othersWithAccess(path)
 	if err != nil {
@@ -88,12 +92,14 @@ func othersWithAccess(path string) (others []*windows.SID, _ error) {
 		if err := windows.GetAce(list, i, &entry); err != nil {
 			return nil, err
 		}
-		const allowedOnCondition = 9 // ACCESS_ALLOWED_CALLBACK_ACE_TYPE, which begins with the same fields
+		// allowedOnCondition is ACCESS_ALLOWED_CALLBACK_ACE_TYPE. Such an entry begins with the same fields as an ACCESS_ALLOWED_ACE.
+		const allowedOnCondition = 9
 		if kind := entry.Header.AceType; kind != windows.ACCESS_ALLOWED_ACE_TYPE && kind != allowedOnCondition || entry.Mask&opening == 0 {
 			continue
 		}
 		sid := (*windows.SID)(unsafe.Pointer(&entry.SidStart))
-		owns := owner != nil && sid.Equals(owner) && !sid.IsWellKnown(windows.WinWorldSid) // some file systems call Everyone the owner
+		// The file's owner is trusted, unless the owner is the group Everyone, which some file systems report as the owner.
+		owns := owner != nil && sid.Equals(owner) && !sid.IsWellKnown(windows.WinWorldSid)
 		trusted := owns || sid.Equals(me) || slices.ContainsFunc(privileged, sid.IsWellKnown) || strings.HasPrefix(sid.String(), appContainers)
 		if !trusted && !slices.ContainsFunc(others, sid.Equals) {
 			others = append(others, sid)
@@ -102,22 +108,23 @@ func othersWithAccess(path string) (others []*windows.SID, _ error) {
 	return others, nil
 }
 
-// RestrictCommand returns the command by which a user keeps others out of a file. It names accounts by number, because their names
-// depend on the language of Windows.
+// RestrictCommand returns a command that the user can run to keep other accounts out of a file. The command names accounts by their
+// security identifiers, because their names depend on the language of Windows.
 func RestrictCommand(path string) string {
 	command := `icacls "` + path + `" /inheritance:r`
 	if me, err := thisUser(); err == nil {
 		command += " /grant:r *" + me.String() + ":F"
 	}
-	others, _ := othersWithAccess(path) // /inheritance:r removes inherited entries anyway, which are the usual case
+	// An error is ignored. Other accounts usually get their access through inherited entries, which /inheritance:r removes anyway.
+	others, _ := othersWithAccess(path)
 	for _, sid := range others {
 		command += " /remove:g *" + sid.String()
 	}
 	return command
 }
 
-// copyPermissions gives the draft the access list of the file from, and turns off inheritance. That file may have been moved from a private
-// folder, and inheriting from its present folder would then admit more people.
+// copyPermissions copies the access list of the file at the path from to the new file draft, and turns off inheritance for draft. The
+// original file may have been moved here from a private folder, so inheriting from the present folder could admit more people.
 func copyPermissions(draft *os.File, from string, _ fs.FileInfo) error {
 	to := draft.Name()
 	d, err := windows.GetNamedSecurityInfo(from, windows.SE_FILE_OBJECT, windows.DACL_SECURITY_INFORMATION)
@@ -132,7 +139,7 @@ func copyPermissions(draft *os.File, from string, _ fs.FileInfo) error {
 		return nil
 	}
 	for i := range uint32(list.AceCount) {
-		var entry *windows.ACCESS_ALLOWED_ACE // every kind of entry has this header
+		var entry *windows.ACCESS_ALLOWED_ACE // every kind of entry begins with the same header, so this type serves for all
 		if err := windows.GetAce(list, i, &entry); err != nil {
 			return err
 		}

@@ -7,8 +7,8 @@ import (
 	"os"
 )
 
-// SetAside renames a file to the first free name of the form PATH.earlier-N, and returns that name. Use it for a file that is in the way of
-// a new file, but that only its owner may decide to delete.
+// SetAside renames a file to the first free name of the form PATH.earlier-N, and returns that name. Use it when an existing file is in the
+// way of a new file, and the decision to delete it must be left to its owner.
 func SetAside(path string) (string, error) {
 	aside, err := FreeName(path + ".earlier")
 	if err != nil {

@@ -2,7 +2,7 @@ package wholefile
 
 import "golang.org/x/sys/unix"
 
-// searchOnly is the flag that opens a folder only to refer to the files in it.
+// searchOnly is the open flag for a folder that is needed only as the directory argument of calls such as openat.
 const searchOnly = unix.O_RDONLY
 
 func renameExclusive(fromDir int, from string, toDir int, to string) error {
@@ -17,5 +17,5 @@ func (e entry) shareSocket(gid int) error {
 	return unix.Fchmodat(dir, name, sharedSocketMode, unix.AT_SYMLINK_NOFOLLOW)
 }
 
-// descriptorDir is the directory to which /dev/stdout leads.
+// descriptorDir returns the directory that lists this process's open file descriptors. /dev/stdout is a link into it.
 func descriptorDir() string { return "/dev/fd" }

@@ -7,14 +7,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// searchOnly is the flag that opens a folder only to refer to the files in it, which needs no permission to list the folder.
+// searchOnly is the open flag for a folder that is needed only as the directory argument of calls such as openat. With this flag, the
+// caller needs no permission to list the folder.
 const searchOnly = unix.O_PATH
 
 func renameExclusive(fromDir int, from string, toDir int, to string) error {
 	return unix.Renameat2(fromDir, from, toDir, to, unix.RENAME_NOREPLACE)
 }
 
-// shareSocket goes through /proc, because a socket cannot be opened, and before Linux 6.6 chmod always follows a link.
+// shareSocket gives the group gid access to the socket. If another user could redirect the path, it must not follow a symbolic
+// link. It then changes the socket through /proc/self/fd, because a socket cannot be opened like a file, and chmod always
+// follows links before Linux 6.6.
 func (e entry) shareSocket(gid int) error {
 	path := e.path
 	if e.dir != nil {
@@ -34,5 +37,5 @@ func (e entry) shareSocket(gid int) error {
 	return os.Chmod(path, sharedSocketMode)
 }
 
-// descriptorDir is the directory to which /dev/stdout leads.
+// descriptorDir returns the directory that lists this process's open file descriptors. /dev/stdout is a link into it.
 func descriptorDir() string { return fmt.Sprintf("/proc/%d/fd", os.Getpid()) }

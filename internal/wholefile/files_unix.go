@@ -20,7 +20,8 @@ import (
 // maxLinks is the number of symbolic links that a path may lead through. It is Linux's own limit.
 const maxLinks = 40
 
-// createMovable creates a file that can be renamed and removed while it is open. It gets its mode when it is complete.
+// createMovable creates a file that can be renamed and removed while it is open. At first only the owner can open the file. Its final mode
+// is set later, when its content is complete.
 func createMovable(e entry, _ os.FileMode) (*os.File, error) {
 	return e.openFile(os.O_RDWR|os.O_CREATE|os.O_EXCL, privateMode)
 }
@@ -39,7 +40,7 @@ func (e entry) at() (dir int, name string) {
 	return int(e.dir.Fd()), filepath.Base(e.path)
 }
 
-// call makes a system call as package os does: it retries after EINTR, and names the path in the error.
+// call runs a system call on the entry. Like package os, it retries after EINTR, and adds the path to any error.
 func (e entry) call(op string, do func(dir int, name string) error) error {
 	for {
 		if err := do(e.at()); err == nil {
@@ -67,7 +68,7 @@ func (e entry) lstat() (stat unix.Stat_t, err error) {
 	return stat, err
 }
 
-// names reports whether the entry is the name of an open file.
+// names reports whether the entry currently refers to the same file as the open file f.
 func (e entry) names(f *os.File) bool {
 	var open unix.Stat_t
 	named, err := e.lstat()
@@ -89,7 +90,8 @@ func (e entry) syncDir() error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// MkdirAll is os.MkdirAll, except that root does not create a directory where another user's symbolic link could redirect it.
+// MkdirAll is like os.MkdirAll, with one more check when it runs as root: it does not let another user's symbolic link redirect
+// where a directory is created.
 func MkdirAll(path string, mode os.FileMode) error {
 	if os.Geteuid() != 0 {
 		return os.MkdirAll(path, mode)
@@ -110,7 +112,7 @@ func MkdirAll(path string, mode os.FileMode) error {
 	defer folder.close()
 	err = folder.call("mkdir", func(dir int, name string) error { return unix.Mkdirat(dir, name, uint32(mode.Perm())) })
 	switch {
-	case isDir(path): // another process may have been faster
+	case isDir(path): // another process may have created the directory meanwhile
 		return nil
 	case errors.Is(err, fs.ErrExist):
 		return &fs.PathError{Op: "mkdir", Path: path, Err: unix.ENOTDIR}
@@ -125,7 +127,7 @@ func isDir(path string) bool {
 
 const sharedSocketMode = 0o660
 
-// ShareSocket lets a group open a socket that this process has just created.
+// ShareSocket lets the members of the group gid connect to a Unix socket that this process has just created.
 func ShareSocket(path string, gid int) error {
 	socket, err := locate(path)
 	if err != nil {
@@ -138,7 +140,7 @@ func ShareSocket(path string, gid int) error {
 	return nil
 }
 
-// checkName refuses names that would not lead to a file of that name. Such names exist only on Windows.
+// checkName accepts every file name on Unix. It exists for Windows, where some names refer to a device or to a part of another file.
 func checkName(string) error { return nil }
 
 // rename moves a file over another in one step.
@@ -162,7 +164,8 @@ func renameNew(from, to entry) error {
 	return err
 }
 
-// locate returns the entry for path. It follows the symbolic links that lead to the folder, but not a link in the last element.
+// locate returns the entry (the folder and the name) for path. It follows symbolic links on the way to the folder, but does not follow the
+// last element of path if that is a link.
 func locate(path string) (entry, error) {
 	if os.Geteuid() != 0 {
 		return entry{path: path}, nil
@@ -171,9 +174,9 @@ func locate(path string) (entry, error) {
 	return file, err
 }
 
-// follow resolves all symbolic links in path, even if the final target does not exist yet. If the path leads to a
-// descriptor of this process, as /dev/stdout does, follow returns that descriptor instead. Other processes may also write
-// to the file that is open there, so it must not be replaced.
+// follow resolves all symbolic links in path, even if the final target does not exist yet. If path leads to one of this process's file
+// descriptors, as /dev/stdout does, follow returns that descriptor instead of an entry. The file behind such a descriptor must not be
+// replaced, because other processes may be writing to it too.
 func follow(path string) (file entry, fd int, err error) {
 	if os.Geteuid() == 0 {
 		return walkAsRoot(path, true)
@@ -204,15 +207,16 @@ func follow(path string) (file entry, fd int, err error) {
 	return entry{}, 0, unix.ELOOP
 }
 
-// open opens a target that is written in place: a device, a pipe or a descriptor. A descriptor is duplicated rather than reopened, because
-// reopening would write at the start of its file, and does not work for a socket.
+// open opens a target that is written directly instead of being replaced: a device, a pipe or a file descriptor. A descriptor is duplicated
+// rather than reopened, because reopening would write at the start of its file, and does not work for a socket.
 func (t target) open() (*os.File, error) {
 	if t.dir != nil {
 		f, err := t.openFile(os.O_WRONLY|unix.O_NOCTTY, 0)
 		if err != nil {
 			return nil, err
 		}
-		if info, err := f.Stat(); err != nil || IsFile(info) { // another user has put a file in the place of the pipe
+		// The target was a pipe or a device when it was examined. If it is a regular file now, another user has swapped it.
+		if info, err := f.Stat(); err != nil || IsFile(info) {
 			return nil, errors.Join(ErrBusy, f.Close())
 		}
 		return f, nil
@@ -227,9 +231,9 @@ func (t target) open() (*os.File, error) {
 	return os.NewFile(uintptr(fd), fmt.Sprintf("descriptor %d", t.fd)), nil
 }
 
-// CheckPrivate refuses a secret's file if other users can read or write it. The group may read a file that root owns,
-// because only root can have chosen that group. Kubernetes mounts secrets in this way for a program that is not root
-// (0440 or 0640), and PostgreSQL has the same rule.
+// CheckPrivate returns an error if other users can read or write a file that holds a secret. There is one exception: if root owns the file,
+// its group may read it, because only root can have chosen that group. Kubernetes mounts secrets in this way (mode 0440 or 0640) for a
+// program that is not root, and PostgreSQL has the same rule.
 func CheckPrivate(path string, info fs.FileInfo) error {
 	mode, open := info.Mode().Perm(), fs.FileMode(0o077)
 	if stat, ok := system.InodeOf(info); ok && stat.UID == 0 {
@@ -242,10 +246,10 @@ func CheckPrivate(path string, info fs.FileInfo) error {
 	return nil
 }
 
-// RestrictCommand returns the command by which a user keeps others out of a file.
+// RestrictCommand returns a command that the user can run to keep other users out of a file.
 func RestrictCommand(path string) string { return suggest.Command("chmod 600 %s", path) }
 
-// copyPermissions gives the draft the mode of the model file. On Windows it copies the access list.
+// copyPermissions gives the new file draft the same mode as the existing file model. The Windows version copies the access list.
 func copyPermissions(draft *os.File, _ string, model fs.FileInfo) error {
 	return draft.Chmod(model.Mode().Perm())
 }

@@ -19,8 +19,8 @@ import (
 
 // files_unix.go documents the names that have no comment here.
 
-// createMovable sets a secret's access list as it creates the file. If the list were set later, anyone who had already
-// opened the file could still read it.
+// createMovable creates a file that can be renamed and removed while it is open. If the mode is private, the file gets a private access
+// list as it is created. If the list were set later, anyone who had already opened the file could still read it.
 func createMovable(e entry, mode os.FileMode) (*os.File, error) {
 	var attributes *windows.SecurityAttributes
 	if mode&0o077 == 0 {
@@ -40,7 +40,7 @@ func openMovable(e entry) (*os.File, error) {
 
 const readWrite = windows.GENERIC_READ | windows.GENERIC_WRITE
 
-// createFile differs from os.OpenFile in FILE_SHARE_DELETE, without which an open file can be neither renamed nor removed.
+// createFile is like os.OpenFile, but also passes FILE_SHARE_DELETE. Without that flag, an open file can be neither renamed nor removed.
 func createFile(path string, access uint32, attributes *windows.SecurityAttributes, disposition uint32) (*os.File, error) {
 	const share = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
 	name, err := windows.UTF16PtrFromString(path)
@@ -58,8 +58,9 @@ func createFile(path string, access uint32, attributes *windows.SecurityAttribut
 // devices matches the names that Windows 10 treats as a device in every folder, whatever their extension.
 var devices = regexp.MustCompile(`(?i)^(con|prn|aux|nul|com[1-9]|lpt[1-9]) *\.`)
 
-// checkName refuses names that Windows treats specially. A colon would hide the content in a stream of another file, and the identity file
-// of a custodian called Con would be written to the screen. A device's name without an extension, such as NUL, is accepted as intentional.
+// checkName refuses file names that Windows treats specially. A name with a colon would hide the content in an alternate data stream of
+// another file. A name that begins like "Con." means a device, so the identity file of a custodian called Con would be written to the
+// screen. A device's name without an extension, such as NUL, is taken to be intentional and is accepted.
 func checkName(path string) error {
 	name := filepath.Base(path)
 	if at := strings.IndexAny(name, `<>:"|?*`); at >= 0 {
@@ -92,7 +93,8 @@ func (e entry) names(f *os.File) bool {
 // MkdirAll is os.MkdirAll.
 func MkdirAll(dir string, mode os.FileMode) error { return os.MkdirAll(dir, mode) }
 
-// Windows does not replace a file that is open. Virus scanners, indexers and other commands open files briefly, so move tries again.
+// These constants say how often and how soon move tries again. Windows does not replace a file that is open, and virus scanners, indexers
+// and other commands often open a file briefly.
 const (
 	moveTries = 40
 	movePause = 50 * time.Millisecond
@@ -116,7 +118,8 @@ func move(from, to string, flags uint32) error {
 	}
 }
 
-// follow resolves only a name that is a link itself, because EvalSymlinks fails on some virtual drives.
+// follow resolves path if its last element is a symbolic link, and otherwise returns it unchanged. It avoids EvalSymlinks where it can,
+// because that function fails on some virtual drives.
 func follow(path string) (file entry, fd int, err error) {
 	if info, err := os.Lstat(path); err != nil || info.Mode().Type() != fs.ModeSymlink {
 		return entry{path: path}, 0, nil

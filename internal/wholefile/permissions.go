@@ -9,10 +9,12 @@ import (
 	"github.com/conclave-vault/conclave/internal/system"
 )
 
-// permissions say who may open a new file. They are set through the open draft, because its name could by then lead to another file.
+// permissions says who may open a new file. The permissions are applied to the open file and not to its path, because the path could
+// meanwhile have been made to lead to another file.
 type permissions struct {
-	mode      os.FileMode
-	model     fs.FileInfo // if not nil, the new file gets the model's owner, and its mode or access list
+	mode os.FileMode
+	// model describes an existing file whose owner and mode (or access list) the new file gets. If model is nil, mode applies.
+	model     fs.FileInfo
 	modelPath string
 }
 
@@ -32,7 +34,7 @@ func (p permissions) giveTo(f *os.File) error {
 	return copyPermissions(f, p.modelPath, p.model)
 }
 
-// OwnAs gives an open file the owner and group of another.
+// OwnAs gives the open file f the same owner and group as the file at the path model.
 func OwnAs(f *os.File, model string) error {
 	info, err := os.Stat(model)
 	if err != nil {
@@ -58,7 +60,7 @@ func giveOwner(f *os.File, path string, model fs.FileInfo) error {
 	return nil
 }
 
-// Update is Replace for a file that exists, and keeps its owner, group and mode.
+// Update replaces the content of an existing file, as Replace does, but keeps the file's owner, group and mode.
 func Update(path string, content []byte) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -70,7 +72,7 @@ func Update(path string, content []byte) error {
 	return nil
 }
 
-// PlaceLike is Place for a file that gets the owner, group and mode of another, so that the same users can read it.
+// PlaceLike writes a file as Place does, but gives it the owner, group and mode of the file model, so that the same users can read both.
 func PlaceLike(path, model string, content []byte) error {
 	info, err := os.Stat(model)
 	if err != nil {
@@ -82,8 +84,8 @@ func PlaceLike(path, model string, content []byte) error {
 	return nil
 }
 
-// Copy is PlaceLike with the content of the original. It reads the content and the owner from the same open file, so that a user cannot get
-// a copy of a file that they may not read.
+// Copy copies the file original to path, together with its owner, group and mode, as PlaceLike would. It takes the content and the owner
+// from the same open file. Otherwise a user could swap the original in between, and get a copy of a file that they may not read.
 func Copy(path, original string) error {
 	source, _, err := follow(original)
 	if err != nil {

@@ -14,48 +14,55 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// folder is a directory on a path.
+// folder is one of the directories that are visited while a path is resolved.
 type folder struct {
-	path string // without links
+	path string // the folder's path, with symbolic links resolved
 	stat unix.Stat_t
 }
 
-// hostRoot returns the user ID that owns the system's files. That ID is not 0 in a user namespace, such as a rootless container.
+// hostRoot returns the user ID that the host's root user has in this process, which is the owner of /proc. Inside a user namespace, such as
+// a rootless container, that ID is not 0.
 var hostRoot = sync.OnceValue(func() uint32 {
 	var proc unix.Stat_t
-	_ = unix.Stat("/proc", &proc) // without /proc, it is 0
+	_ = unix.Stat("/proc", &proc) // if there is no /proc, Uid stays 0
 	return proc.Uid
 })
 
 func isRoot(uid uint32) bool { return uid == 0 || uid == hostRoot() }
 
-// shared reports whether a user other than root can create names in the folder. An access list that allows this also sets
-// the group's write bit.
+// shared reports whether a user other than root can create files or links in the folder. Access lists need no separate check, because a
+// list that allows this also sets the group's write bit.
 func (f folder) shared() bool { return !isRoot(f.stat.Uid) || f.stat.Mode&0o022 != 0 }
 
-// sticky reports whether the folder is like /tmp, where other users cannot replace root's files.
+// sticky reports whether root owns the folder and has set its sticky bit, as on /tmp. Other users cannot replace root's files there.
 func (f folder) sticky() bool { return isRoot(f.stat.Uid) && f.stat.Mode&unix.S_ISVTX != 0 }
 
-// contains reports whether other is inside f and has the same writers. A folder that belongs to root or to a third user
-// counts as outside, wherever it is.
+// contains reports whether the folder other is inside f, and is writable by the same users as f. A folder that only root controls, or that
+// belongs to a different user than f does, counts as outside even if its path is below f.
 func (f folder) contains(other folder) bool {
 	below, err := filepath.Rel(f.path, other.path)
 	sameOwner := other.stat.Uid == f.stat.Uid && (!isRoot(f.stat.Uid) || other.stat.Gid == f.stat.Gid)
 	return err == nil && filepath.IsLocal(below) && sameOwner && other.shared() && !other.sticky()
 }
 
-// walk resolves a path for root, one name at a time. It opens each folder through the previous folder, and never lets the
-// kernel follow a link, so that the folder it has checked is the folder it uses. os.Root is not suitable, because it
-// refuses absolute links and does not say who can write.
+// walk resolves a path safely when this process runs as root, so that another user's symbolic link cannot redirect a write. It handles
+// one path element at a time, opens each folder relative to the previous folder, and never lets the kernel follow a link. The folder
+// that it has checked is therefore the folder that it uses. os.Root is not suitable, because it refuses absolute links and does not say
+// who can write to a folder.
 type walk struct {
 	folder
-	here    entry  // holds the open folder
-	exposed bool   // whether a folder so far was shared
-	link    string // the first link that another user could have made, or ""
-	fence   folder // the folder of that link, which the rest of the path must not leave
+	// here holds the open descriptor of the folder that the walk has reached.
+	here entry
+	// exposed is true once the walk has entered a folder that a user other than root can write to.
+	exposed bool
+	// link is the path of the first symbolic link on the way that another user could have made, or "" if there was none.
+	link string
+	// fence is the folder that contains link. Once link is set, the rest of the path must stay inside this folder.
+	fence folder
 }
 
-// walkAsRoot implements follow for root or, if followLast is false, locate.
+// walkAsRoot resolves path when this process runs as root. If followLast is true, it also follows a symbolic link in the last element, as
+// follow requires. Otherwise it stops at that link, as locate requires.
 func walkAsRoot(path string, followLast bool) (file entry, fd int, err error) {
 	var w walk
 	defer func() {
@@ -138,7 +145,8 @@ func (w *walk) open(e entry, path string) error {
 	return nil
 }
 
-// through returns the elements of a link's target. It fails if root must not follow the link.
+// through reads a symbolic link, and returns the path elements that the walk must visit in its place. It fails if following the link
+// would be unsafe for root.
 func (w *walk) through(link entry, owner uint32) ([]string, error) {
 	var to string
 	err := link.call("readlink", func(dir int, name string) error {
@@ -154,7 +162,9 @@ func (w *walk) through(link entry, owner uint32) ([]string, error) {
 		return w.begin(to)
 	case w.sticky():
 		return nil, fmt.Errorf("%s is a link of user %d, so %w; remove it", link.path, owner, ErrForeignLink)
-	case w.link == "": // who owns the link does not matter, because the folder's writers can rename it
+	case w.link == "":
+		// Remember the first link in a folder that other users can write to. The link's owner does not matter, because those users can
+		// rename any link in the folder.
 		w.link, w.fence = link.path, w.folder
 	}
 	if !filepath.IsAbs(to) {
@@ -162,7 +172,7 @@ func (w *walk) through(link entry, owner uint32) ([]string, error) {
 	}
 	fence := w.fence.path
 	if !filepath.IsAbs(fence) {
-		current, err := unix.Getwd() // os.Getwd may return a path with links
+		current, err := unix.Getwd() // not os.Getwd, whose result may contain symbolic links
 		if err != nil {
 			return nil, err
 		}
