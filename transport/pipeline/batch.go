@@ -13,23 +13,26 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// payEvery is how much work a batch does between two payments to the rate limiter. Each payment also checks the credential again.
+// payEvery is how much estimated processor time a batch may use before it is charged to the client's rate limit. The caller's credential is
+// checked again at each charge.
 const payEvery = 200 * time.Microsecond
 
-// batch is a Batch call under way.
+// batch holds the state of one Batch call while its items run.
 type batch struct {
 	*items
 	held guard.Batch
-	call *call // the call of the item that is running
+	// call is the context of the running item. It is reused from one item to the next.
+	call *call
 	owed time.Duration
 
-	// The latest run of successful items with one method, for the metrics.
+	// The remaining fields describe the latest series of consecutive successful items that had the same method and action. The series is
+	// reported to the metrics as a whole.
 	method, action string
 	count          int
 	since          time.Time
 }
 
-// RunBatch runs the items of a batch in order, inside the call that carries them.
+// RunBatch runs the items of a Batch request in order, and returns their replies. ctx must be the context of that Batch call.
 func RunBatch(ctx context.Context, r *vaultpb.BatchRequest, handle ItemHandler) (*vaultpb.BatchReply, error) {
 	in, err := itemsOf(ctx, handle)
 	if err == nil {
@@ -41,7 +44,8 @@ func RunBatch(ctx context.Context, r *vaultpb.BatchRequest, handle ItemHandler) 
 	b := &batch{items: in, since: time.Now()}
 	b.call = &call{Context: ctx, visitor: in.outer.visitor, use: in.outer.use, batch: &b.held}
 	b.call.use.Refused = &b.call.refused
-	defer b.held.Release(b.call) // the uses of a batch that fails are recorded too
+	// If the batch fails early, the key uses that it has already made must still be recorded.
+	defer b.held.Release(b.call)
 	replies := make([]*vaultpb.ItemReply, len(r.GetItems()))
 	for i, item := range r.GetItems() {
 		b.held.Item = i
@@ -62,7 +66,7 @@ func RunBatch(ctx context.Context, r *vaultpb.BatchRequest, handle ItemHandler) 
 	return replyOf(replies), nil
 }
 
-// run answers one item. The result may be sent only if b.held.Release does not withhold it.
+// run executes one item and returns its reply. The reply is provisional: it must not be sent if b.held.Release later withholds the item.
 func (b *batch) run(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
 	method, message := item.Call()
 	subject := subjectOf(message)
@@ -75,7 +79,7 @@ func (b *batch) run(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
 	reply, err := b.chargeAndHandle(message, b.cost(item, message, batchedCost))
 	r := request{method: method, subject: subject, visitor: c.visitor}
 	if d.observeMisuse(c, &r, err); err != nil {
-		b.owed += callCost // a refusal asks the leader
+		b.owed += callCost // a refusal costs as much as a whole call, because it involves a query to the leader
 		err = d.explain(err)
 		d.conclude(c, &r, err)
 		d.observer.calls.Count(method, string(c.asked.Action()), kind.Of(err), 0)
@@ -86,8 +90,8 @@ func (b *batch) run(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
 	return item.Answer(reply), nil
 }
 
-// chargeAndHandle charges the caller for an item, and runs it. The cost of cheap items accumulates, and is paid for several items at a
-// time.
+// chargeAndHandle charges an item to the caller's rate limit, and runs the item. An expensive item is charged at once. The costs of cheap
+// items are added up in b.owed, and charged together.
 func (b *batch) chargeAndHandle(message proto.Message, cost time.Duration) (proto.Message, error) {
 	if cost >= dearCost {
 		done, err := b.pipeline.rates.chargeFor(b.call, b.client, KeyUse, cost)
@@ -106,7 +110,8 @@ func (b *batch) chargeAndHandle(message proto.Message, cost time.Duration) (prot
 	return b.handle(b.call, message)
 }
 
-// pay waits until the rate limiter admits the work that is owed, and then checks the caller's credential again.
+// pay charges the cost that has accumulated in b.owed to the client's rate limit, and waits if the client is over the limit. It then checks
+// the caller's credential again.
 func (b *batch) pay() error {
 	if err := b.call.Err(); err != nil {
 		return err
@@ -127,7 +132,8 @@ func (b *batch) runApart(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
 	return reply, err
 }
 
-// observe reports the latest run of items to the metrics as calls of their method, unless the next item continues that run.
+// observe is given the method and action of the next successful item. If they differ from those of the preceding items, it reports the
+// preceding items to the metrics as calls of their method, and starts a new count. Empty arguments report the last items of the batch.
 func (b *batch) observe(method, action string) {
 	if method == b.method && action == b.action {
 		return

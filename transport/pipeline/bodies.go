@@ -5,15 +5,17 @@ import (
 	"sync"
 )
 
-// Buffers between these sizes in bytes are reused. No client is charged for a buffer while it is in the pool.
+// The buffer of a request body is reused if its size in bytes is between these bounds. While a buffer waits in the pool, it does not count
+// towards any client's memory limit.
 const leastReusedBody, largestReusedBody = 8 << 10, 256 << 10
 
-var spareBodies sync.Pool // of *bytes.Buffer
+var spareBodies sync.Pool // holds *bytes.Buffer values for reuse
 
 // body is a request's body in memory. A handler may call Bytes to use it without a copy.
 type body struct{ *bytes.Buffer }
 
-// newBody reuses a spare buffer only if its capacity is close to size, because the request is charged only for size.
+// newBody returns an empty body with room for size bytes. It reuses a buffer from the pool only if that buffer is not much larger, because
+// only size bytes are counted towards the client's memory limit.
 func newBody(size int) body {
 	if size >= leastReusedBody && size <= largestReusedBody {
 		if spare, _ := spareBodies.Get().(*bytes.Buffer); spare != nil && spare.Cap() >= size && spare.Cap() <= size+size/2 {
@@ -26,7 +28,8 @@ func newBody(size int) body {
 // Close implements io.Closer.
 func (body) Close() error { return nil }
 
-// Recycle wipes the body and gives its memory to a later request. A handler may call it once, when nothing refers to Bytes any more.
+// Recycle wipes the body and makes its buffer available to a later request. A handler may call it once, after it has stopped using the
+// slice that Bytes returned.
 func (b body) Recycle() {
 	if b.Cap() >= leastReusedBody && b.Cap() <= largestReusedBody {
 		b.Reset()

@@ -7,8 +7,9 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// HolderOf is like Caller, but for a login, whose API token is part of the request's message. It checks the token like a token in a header,
-// against the address and the client key of the call's connection.
+// HolderOf returns the identity that an API token belongs to. A login handler uses it instead of Caller, because a login carries
+// its token in the request message. The token gets the same checks as a token in a header, including those against the
+// connection's address and client key.
 func HolderOf(ctx context.Context, token string, plane *control.Plane) (policy.Principal, error) {
 	c, ok := ctx.Value(callKey{}).(*call)
 	if !ok {

@@ -1,7 +1,7 @@
 package pipeline
 
-// noteCredential reports the use of a call's credential to the calendar, whatever the call's answer was. For a connection with a
-// certificate, this costs two atomic loads, except once a minute.
+// noteCredential records that a call's credential is still in use, for the calendar of expiry dates. It does so whether or not the call
+// succeeded. A connection with a certificate is recorded only once a minute, and its other calls cost two atomic loads.
 func (d *door) noteCredential(v *visitor) {
 	if d.calls == nil || v == nil || v.err != nil {
 		return

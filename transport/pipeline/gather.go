@@ -5,21 +5,23 @@ import (
 )
 
 const (
-	// tlsRecord is the most that TLS writes at a time.
+	// tlsRecord is the most data that one TLS record holds, in bytes. TLS writes one record at a time.
 	tlsRecord = 16 << 10
-	// maxGathered is how many bytes of an answer are collected for one system call.
+	// maxGathered is how many bytes of a reply are buffered before they are written to the socket in one system call.
 	maxGathered = 128 << 10
 )
 
-var gatherBuffers = sync.Pool{New: func() any { return new([maxGathered + 2*tlsRecord]byte) }} // sync.Pool has no type
+// gatherBuffers holds the byte arrays in which gather collects TLS records. sync.Pool is untyped, so New must return any.
+var gatherBuffers = sync.Pool{New: func() any { return new([maxGathered + 2*tlsRecord]byte) }}
 
-// gathered buffers the TLS records of a large answer. A system call for each record would cost more than the record's encryption.
+// gathered buffers the TLS records of a large reply, so that several records go out in one system call. A system call for each record would
+// cost more than encrypting the record.
 type gathered struct {
 	mu      sync.Mutex
-	records []byte // nil while records are written without buffering
+	records []byte // nil outside a call of gather, when writes are not buffered
 }
 
-// gather runs write, and combines the data that it sends over the connection into few system calls.
+// gather calls write, and buffers the data that write sends over the connection, so that sending it takes only a few system calls.
 func (c *apiConn) gather(write func() error) error {
 	buffer := gatherBuffers.Get().(*[maxGathered + 2*tlsRecord]byte)
 	defer gatherBuffers.Put(buffer)

@@ -17,20 +17,24 @@ import (
 	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
-// reloadWait is how long a handshake waits for the files. A reload that takes longer completes in the background.
+// reloadWait is how long a TLS handshake waits for a host certificate to be reloaded from its files. A reload that takes longer
+// completes in the background.
 const reloadWait = 2 * time.Second
 
-// HostCertificate is an operator's certificate for one host name, for clients that trust only public CAs. It is reloaded
-// when either of its two files changes.
+// HostCertificate is a TLS certificate that the operator supplies for one host name, for clients that trust only public CAs. It is reloaded
+// when the certificate file or the key file changes.
 type HostCertificate struct {
 	host, certFile, keyFile string
 	log                     *slog.Logger
 
 	current atomic.Pointer[tls.Certificate]
 
-	mu       sync.Mutex     // together with package stall, mu allows only one reload at a time
-	hung     bool           // the last reload did not return in time
-	lastStat [2]os.FileInfo // the files as they were at the last attempt to load them; nil for a missing file
+	// mu allows only one reload at a time. If a reload hangs and outlasts its hold on mu, package stall prevents a second reload.
+	mu sync.Mutex
+	// hung is true if the last reload did not return in time.
+	hung bool
+	// lastStat describes the certificate file and the key file at the last attempt to load them. A missing file's entry is nil.
+	lastStat [2]os.FileInfo
 }
 
 // LoadHostCertificate reads a certificate chain and its private key, and checks that they are for the host.
@@ -45,7 +49,7 @@ func LoadHostCertificate(host, certFile, keyFile string, log *slog.Logger) (*Hos
 func (h *HostCertificate) files() string { return h.certFile + " or " + h.keyFile }
 
 func (h *HostCertificate) stat() (now [2]os.FileInfo) {
-	now[0], _ = os.Stat(h.certFile) // load reports what is wrong
+	now[0], _ = os.Stat(h.certFile) // errors are ignored here, because load reports an unreadable file
 	now[1], _ = os.Stat(h.keyFile)
 	return now
 }
@@ -72,8 +76,9 @@ func (h *HostCertificate) load() error {
 	return nil
 }
 
-// get returns the certificate, after loading it again if a file has changed. That check costs far less than the handshake. While the files
-// are unusable, for example when only one of them has been renewed so far, the previous certificate stays in use.
+// get returns the certificate, and first reloads it if one of its files has changed. Checking the files costs far less than a
+// TLS handshake. While the files are unusable, for example when only one of them has been renewed so far, the previous
+// certificate stays in use.
 func (h *HostCertificate) get() *tls.Certificate {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -99,7 +104,7 @@ func (h *HostCertificate) reload() {
 	}
 }
 
-// Leaf is the certificate that clients are shown now.
+// Leaf returns the leaf certificate that the node currently presents for this host.
 func (h *HostCertificate) Leaf() *x509.Certificate { return h.get().Leaf }
 
 // HostCertificates holds all host certificates of a node.
@@ -115,13 +120,15 @@ func (all HostCertificates) NotAfter() (first time.Time) {
 	return first
 }
 
-// addToConfig makes a server's configuration present each certificate to the clients that ask for its host (SNI). A client that offers only
-// HTTP/2 is a gRPC client and trusts the cluster's CA, so it still gets the node's certificate under every name.
+// addToConfig makes a TLS server present each host certificate to the clients that ask for that host name (SNI). gRPC clients are the
+// exception: they trust the cluster's CA, so they get the node's own certificate under every name. A client counts as a gRPC client
+// if it offers only HTTP/2.
 func (all HostCertificates) addToConfig(config *tls.Config) {
 	if len(all) == 0 {
 		return
 	}
-	if config.MinVersion < tls.VersionTLS13 { // unlike the node's key, an operator's may be RSA
+	// TLS 1.2 needs RSA cipher suites as well, because an operator's certificate may have an RSA key. The node's own key is never RSA.
+	if config.MinVersion < tls.VersionTLS13 {
 		config.CipherSuites = append(config.CipherSuites, tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
 			tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256)
 	}

@@ -13,21 +13,22 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// ItemHandler answers the request of an item as its unary method does.
+// ItemHandler handles the request inside one item of a batch or a stream, in the same way as the corresponding unary method.
 type ItemHandler func(context.Context, proto.Message) (proto.Message, error)
 
-// items runs the items of a batch or a stream.
+// items holds what is needed to run the items of one Batch or Stream call. Each item is one request, such as an encryption.
 type items struct {
 	pipeline *Pipeline
-	outer    *call // the call that carries the items
+	outer    *call // the Batch or Stream call that the items arrived in
 	handle   ItemHandler
-	who      policy.Principal // the caller when the call began
-	client   client           // the client that is charged for the items
+	who      policy.Principal // the caller's identity as it was when that call began
+	client   client           // the client whose rate limit the items count against
 }
 
 type pipelineKey struct{}
 
-// itemsOf prepares to run the items of a call. ctx must be the context of a method whose cost is Items.
+// itemsOf prepares to run the items of a Batch or Stream call. ctx must be the context of such a call: the method's entry in the method
+// table must have the cost Items.
 func itemsOf(ctx context.Context, handle ItemHandler) (*items, error) {
 	s, _ := ctx.Value(pipelineKey{}).(*Pipeline)
 	outer, _ := ctx.Value(callKey{}).(*call)
@@ -35,7 +36,8 @@ func itemsOf(ctx context.Context, handle ItemHandler) (*items, error) {
 		return nil, kind.New(kind.Internal, "items must come by a method whose cost is Items", nil)
 	}
 	who, err := outer.visitor.principal()
-	// The credential may have been issued a moment ago through another node, so the state is brought up to date before a refusal.
+	// If this node does not know the credential, another node may have issued it a moment ago. Catch up with the leader and check
+	// again before refusing it.
 	if err == nil && s.door.known(who) != nil {
 		if _, err = s.door.current(ctx); err == nil {
 			err = s.door.known(who)
@@ -53,7 +55,8 @@ func checkItems(r *vaultpb.BatchRequest) error {
 
 var errNoOperation = kind.New(kind.InvalidArgument, "the item has no operation that this node knows", nil)
 
-// runAsRequest runs an item as a request of its own. The code that writes the reply must check the released results with the guard again.
+// runAsRequest runs one item with all the checks of a separate request. released lists the results that the guard has allowed. The caller
+// must have the guard check them again when the reply is written.
 func (in *items) runAsRequest(ctx context.Context, item *vaultpb.Item) (_ *vaultpb.ItemReply, released []guard.Released, _ error) {
 	method, message := item.Call()
 	if message == nil {
@@ -101,13 +104,15 @@ func (in *items) cost(item *vaultpb.Item, message proto.Message, base time.Durat
 	base += time.Duration(dataSize(message)) * byteCost
 	if needsCurveOperation(item) {
 		base += curveCost
-	} else if item.GetDecrypt() == nil { // RSA encrypts with the public key, which is cheap
+	} else if item.GetDecrypt() == nil {
+		// Only a decryption can cost more, depending on its key. Even with an RSA key, encryption is cheap, because it uses the public key.
 		return base
 	}
 	return base + useCost(in.pipeline.rates.state(), in.who, subjectOf(message))
 }
 
-// needsCurveOperation reports whether an item's operation takes at least a multiplication on an elliptic curve, whatever its key.
+// needsCurveOperation reports whether an item is expensive with any type of key. Such an operation costs at least as much as one
+// multiplication on an elliptic curve.
 func needsCurveOperation(item *vaultpb.Item) bool {
 	switch item.GetOperation().(type) {
 	case *vaultpb.Item_Sign, *vaultpb.Item_Verify, *vaultpb.Item_Agree, *vaultpb.Item_Encapsulate, *vaultpb.Item_Decapsulate:
@@ -116,7 +121,7 @@ func needsCurveOperation(item *vaultpb.Item) bool {
 	return false
 }
 
-// dataSize returns the number of bytes that an item's request passes to the key.
+// dataSize returns how many bytes of data an item's request asks to have processed.
 func dataSize(message proto.Message) int {
 	switch m := message.(type) {
 	case *vaultpb.EncryptRequest:

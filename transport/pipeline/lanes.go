@@ -11,30 +11,34 @@ import (
 )
 
 const (
-	// laneSlack is how much time a lane may make up after a timer has fired late.
+	// laneSlack is how much lost time a lane may recover. If a pause between calls lasts too long because its timer fires late, the
+	// following pauses are shortened by up to this much.
 	laneSlack = 10 * time.Millisecond
-	// laneYield is how long a busy lane stays narrow after another identity's call.
+	// laneYield is how long a busy lane runs fewer calls at a time after another identity has made a call.
 	laneYield = 5 * time.Second
 )
 
-// lane limits the expensive calls of one identity. It runs as many calls at a time as the capacity has cores, rounded up, and pauses
-// between calls to make up for the rounding. While other identities call too, it rounds down instead. On a small machine, rounding up
-// occupies every processor, and Go does not read another caller's request from the network until a processor is free.
+// lane limits how many expensive calls of one identity run at a time. The limit is the number of cores that clients may use
+// (Config.Capacity), which may be a fraction. Normally the lane rounds that number up, and pauses between calls to make up for the
+// rounding. While other identities are calling too, it rounds down instead. The reason is that rounding up occupies every processor of a
+// small machine, and Go does not read another caller's request from the network until a processor is free.
 type lane struct {
 	running *semaphore.Weighted
 	narrow  *semaphore.Weighted
 	opened  time.Time
-	calls   int       // calls that are running, waiting or pausing
-	freeAt  time.Time // when the work so far would be finished at the exact capacity
+	calls   int // number of calls that are running, waiting or pausing
+	// freeAt is when the lane's calls so far would have finished, had they used exactly Config.Capacity cores. Pauses last until then.
+	freeAt time.Time
 }
 
-// lastCallers holds the latest calls of two different identities, newest first.
+// lastCallers records the two identities that called most recently, and when each last called. The newest comes first.
 type lastCallers [2]struct {
 	who fsm.Actor
 	at  time.Time
 }
 
-// noteCall records a call for [rates.isContended]. Unauthenticated clients do not count, so they cannot narrow a lane.
+// noteCall records that an identity has just called, for [rates.isContended]. Unauthenticated clients are not recorded, so that they cannot
+// reduce how many calls another identity may run at a time.
 func (r *rates) noteCall(who fsm.Actor, now time.Time) {
 	if who == "" {
 		return
@@ -47,7 +51,8 @@ func (r *rates) noteCall(who fsm.Actor, now time.Time) {
 	r.last[0].who, r.last[0].at = who, now
 }
 
-// isContended reports whether an identity other than the lane's owner has called recently, while the lane was busy.
+// isContended reports whether the lane should leave a processor free for other callers. That is the case if an identity other than the
+// lane's owner has called within laneYield, and after the lane became busy.
 func (r *rates) isContended(l *lane, owner fsm.Actor) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -58,8 +63,8 @@ func (r *rates) isContended(l *lane, owner fsm.Actor) bool {
 	return other.at.After(l.opened) && time.Since(other.at) < laneYield
 }
 
-// enterLane waits until the identity's lane has room for another expensive call. Go's scheduler has no priorities, so each
-// running call can delay a heartbeat.
+// enterLane waits until the identity may start another expensive call. The caller must call done afterwards. Such calls are limited because
+// Go's scheduler has no priorities, so each running call can delay the node's heartbeats.
 func (r *rates) enterLane(ctx context.Context, who fsm.Actor) (done func(), err error) {
 	r.mu.Lock()
 	l := r.lanes[who]
@@ -102,9 +107,11 @@ func (r *rates) enterLane(ctx context.Context, who fsm.Actor) (done func(), err 
 	}, nil
 }
 
-// restTime returns how long a lane's slot stays taken after the end of a call that started at began.
+// restTime returns how long to pause after an expensive call before its slot in the lane is given to the next call. The pause keeps the
+// lane's average use of processors within a fractional capacity. began is when the call started.
 func (r *rates) restTime(l *lane, began time.Time) time.Duration {
-	if r.cores < 1 || r.cores == math.Ceil(r.cores) { // below one core, the rate limits enforce the capacity
+	// A whole number of cores was not rounded, and needs no pause. Below one core, the rate limits already enforce the capacity.
+	if r.cores < 1 || r.cores == math.Ceil(r.cores) {
 		return 0
 	}
 	now := time.Now()

@@ -15,19 +15,20 @@ import (
 
 var errUnread = errors.New("the client is not reading its replies, and the node needs the memory")
 
-// memory bounds the memory that clients make the node hold: large requests while they are answered, replies that wait to be read, and the
-// buffers of streams. The call of a waiting reply has ended and holds no slot, so no other limit counts that reply.
+// memory limits how much memory clients can make the node hold. It counts large requests while they are being handled, replies that the
+// client has not read yet, and the buffers of streams. No other limit covers an unread reply, because its call has ended and no longer
+// counts as a call in flight.
 type memory struct {
 	node  string
-	limit int // bytes
+	limit int // the most bytes that all clients together may hold
 	known func(policy.Principal) error
 
 	mu      sync.Mutex
-	held    list.List // of *holding, the oldest first
+	held    list.List // the *holding values that are counted now, oldest first
 	bytes   int
-	bytesOf map[fsm.Actor]int // bytes by identity
-	streams map[fsm.Actor]int // by identity
-	open    int               // streams
+	bytesOf map[fsm.Actor]int // bytes held by each identity
+	streams map[fsm.Actor]int // number of open streams of each identity
+	open    int               // number of open streams in total
 }
 
 func newMemory(node string, limit int, known func(policy.Principal) error) *memory {
@@ -40,14 +41,15 @@ type holding struct {
 	end  func(error) // closes the connection that holds the bytes
 }
 
-// accountOf returns the identity that a visitor's bytes count against. Any client can claim a name, so all unknown clients share one
-// identity.
+// accountOf returns the identity whose memory use a caller's bytes count towards. All clients that the cluster does not know share one
+// identity, because such a client can claim any name.
 func (m *memory) accountOf(v *visitor) fsm.Actor { return clientOf(m.known, v.who).name }
 
-// add counts size bytes until free is called. While the total exceeds the limit, add picks the identity that holds the most bytes, and
-// closes the connection of its oldest holding.
+// add counts size bytes towards the caller's memory use, until free is called. It never refuses. If the total then exceeds the limit, add
+// closes connections until the total fits. Each time, it picks the identity that holds the most bytes, and closes the connection that has
+// held bytes for that identity the longest.
 func (m *memory) add(v *visitor, size int) (free func()) {
-	if v.exit == nil { // the visitor has no connection on which a reply could wait
+	if v.exit == nil { // the caller has no connection on which an unread reply could wait
 		return func() {}
 	}
 	var over []*holding
@@ -73,7 +75,8 @@ func (m *memory) add(v *visitor, size int) (free func()) {
 	}
 }
 
-// hold is like add, but for a request, which can still be refused. Refusals begin below the limit, so that replies have room.
+// hold counts the size of a request towards the caller's memory use. Unlike add, it can refuse: it does so when memory is scarce and the
+// caller would hold the most. Refusals begin at three quarters of the limit, which leaves room for replies.
 func (m *memory) hold(v *visitor, size int) (free func(), err error) {
 	who := m.accountOf(v)
 	m.mu.Lock()
@@ -86,8 +89,8 @@ func (m *memory) hold(v *visitor, size int) (free func(), err error) {
 	return m.add(v, size), nil
 }
 
-// holdStream reserves the most memory that a stream can hold. All streams together get half of the limit, and one
-// identity's streams get a quarter.
+// holdStream reserves memory for a new stream, or refuses the stream. It reserves as much as a stream can ever hold. All streams together
+// may use half of the memory limit, and the streams of one identity may use a quarter.
 func (m *memory) holdStream(v *visitor) (free func(), err error) {
 	who := m.accountOf(v)
 	m.mu.Lock()
@@ -115,10 +118,10 @@ func (m *memory) refusal(format string) error {
 	return kind.New(kind.Limit, fmt.Sprintf(format, m.node), map[string]string{kind.MetaNode: m.node, kind.MetaRetryAfter: "1"})
 }
 
-// largestShare returns the largest number of bytes that one identity holds. The caller holds mu, and m.of must not be empty.
+// largestShare returns the largest number of bytes that one identity holds. The caller holds mu, and m.bytesOf must not be empty.
 func (m *memory) largestShare() int { return slices.Max(slices.Collect(maps.Values(m.bytesOf))) }
 
-// remove stops counting a holding. It may be called twice for the same holding. The caller holds mu.
+// remove takes an entry out of m.held, and subtracts its bytes from the totals. Removing an entry twice is harmless. The caller holds mu.
 func (m *memory) remove(place *list.Element) *holding {
 	h := m.held.Remove(place).(*holding)
 	if m.bytesOf[h.who] -= h.size; m.bytesOf[h.who] == 0 {

@@ -12,8 +12,9 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// observeMisuse reports an answered call to the misuse monitor. err is the handler's original error. Every protocol and every item of a
-// batch passes through here, so an allowed use costs only two loads, plus one lookup while any key is marked as a decoy.
+// observeMisuse reports a finished call to the misuse monitor. err is the handler's original error. The calls of every protocol and every
+// item of a batch pass through here, so the common case is kept cheap. An allowed key use costs two loads, plus one lookup if any key in
+// the cluster is marked as a decoy.
 func (d *door) observeMisuse(c *call, r *request, err error) {
 	d.noteCredential(cmp.Or(c.holder, r.visitor))
 	if d.misuse == nil {
@@ -28,7 +29,8 @@ func (d *door) observeMisuse(c *call, r *request, err error) {
 		Caller: v.who, Rejected: v.err, Action: cmp.Or(d.methods[r.method].Action, c.asked.Action()), Method: path.Base(r.method),
 		Address: v.address, Err: err,
 	}
-	if who, err := v.principal(); err == nil { // grants may depend on the caller's address and on the time
+	// Prefer the principal to v.who, because grants may depend on the caller's address and on the time, which the principal includes.
+	if who, err := v.principal(); err == nil {
 		seen.Caller = who
 	}
 	if v.revoked || v.secret != nil && v.name != "" {
@@ -54,7 +56,8 @@ func (d *door) observeMisuse(c *call, r *request, err error) {
 	d.misuse.Observe(seen)
 }
 
-// key returns the name of the key that a request is about, for a method that namesKey accepts. Some requests give the key's id instead.
+// key returns the name of the key that a request is about. If the request gives the key's id, key looks up the name. The result is
+// meaningful only if namesKey is true for the request's method.
 func (r *request) key(s *fsm.State) fsm.KeyName {
 	var id string
 	switch m := r.message.(type) {
@@ -81,7 +84,8 @@ func (r *request) key(s *fsm.State) fsm.KeyName {
 	return fsm.KeyName(r.subject)
 }
 
-// decoyOrSubject returns the key that is to be certified if that key is a decoy. Otherwise it returns the request's subject, the issuer.
+// decoyOrSubject chooses which key to report for a certificate request, which involves two keys. It returns the key that is to be certified
+// if that key is a decoy. Otherwise it returns the issuing key, which is the request's subject.
 func (r *request) decoyOrSubject(s *fsm.State, certified string) fsm.KeyName {
 	if name := fsm.KeyName(certified); s.Misuses().Decoy(name) {
 		return name
@@ -89,7 +93,8 @@ func (r *request) decoyOrSubject(s *fsm.State, certified string) fsm.KeyName {
 	return fsm.KeyName(r.subject)
 }
 
-// namesKey reports whether the subject of a method's request is a key, and not a class, a client or a group of the same name.
+// namesKey reports whether the requests of a method name a key as their subject. Other methods name a class, a client or a group, which may
+// have the same name as a key and must not be mistaken for it.
 func namesKey(method string) bool {
 	service := path.Dir(method)
 	return slices.Contains([]string{"Keys", "Crypto", "Objects", "Wallets", "Issuers"}, service[strings.LastIndexByte(service, '.')+1:]) ||

@@ -12,9 +12,10 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// Direct returns a route for a protocol that must read a request before it can identify the caller. The handler gets every request that
-// match accepts, with its path as it was sent. The handler must bound what it reads, call RunAs, and answer through Release. Cookies and
-// client certificates are ignored on this route, so a page of another origin gains nothing by making a browser call it.
+// Direct returns an HTTP route for a protocol that must read a request before it can identify the caller. The handler gets every
+// request that match accepts, with the URL path exactly as it was sent. The handler must limit how much it reads, call RunAs, and
+// send its reply through Release. Cookies and client certificates are ignored on this route, so a malicious web page gains nothing by
+// making a user's browser call it.
 func Direct(match func(*http.Request) bool, handler http.Handler) Route {
 	return Route{match: match, Handler: handler, Public: true, Probe: func(*http.Request) bool { return true }}
 }
@@ -26,19 +27,21 @@ func (route Route) matches(r *http.Request) bool {
 	return strings.HasPrefix(r.URL.Path, route.Prefix)
 }
 
-// Origin is what a protocol says about the sender of one request.
+// Origin describes the sender of one request. A protocol that reads credentials from the request itself passes it to RunAs.
 type Origin struct {
 	// Protocol is the protocol's name in the usage log and in traces.
 	Protocol string
 	// Signature authenticates the caller. If it is nil, the caller is anonymous, whatever certificate the connection has.
 	Signature *Signature
-	// RequestID and Note go into the usage log, once the signature is verified. The protocol bounds them, and makes them printable.
+	// RequestID and Note are written to the usage log, but only after the signature has been verified. The protocol must limit their
+	// length and make them printable.
 	RequestID, Note string
 }
 
 var errAnonymous = fmt.Errorf("%w: the protocol has no login", policy.ErrUnauthenticated)
 
-// RunAs is like Run, but takes the caller from an Origin. If the signature is not accepted, the refusal is recorded and do does not run.
+// RunAs is like Run, but identifies the caller by the signature in o instead of by the connection. If the signature is not accepted, RunAs
+// records the refusal and does not call do.
 func (s *Pipeline) RunAs(ctx context.Context, o *Origin, do func(context.Context) error) error {
 	c := visitorOf(ctx)
 	v := &visitor{
@@ -46,7 +49,8 @@ func (s *Pipeline) RunAs(ctx context.Context, o *Origin, do func(context.Context
 		conn: c.conn, exit: c.exit, err: errAnonymous,
 	}
 	ctx = peer.NewContext(ctx, &peer.Peer{Addr: v.remote, AuthInfo: v})
-	// The signature is checked before Run takes a slot, so that the slot counts against the credential's holder.
+	// Try to verify the signature before Run takes one of the slots for calls in flight. The slot then counts against the holder of the
+	// credential, and not against anonymous callers.
 	proved := o.Signature == nil || s.verifyFromMemory(v, o.Signature)
 	return s.Run(ctx, Request{Name: o.Protocol}, func(ctx context.Context) error {
 		if !proved {

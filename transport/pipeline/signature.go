@@ -12,12 +12,13 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// MaxClockSkew is how far the time of a signature may be from the cluster's. It is Amazon's tolerance, and bounds replays.
+// MaxClockSkew is how far the time in a signed request may differ from the cluster's time. It limits how long a captured request can be
+// replayed. Amazon uses the same tolerance.
 const MaxClockSkew = 5 * time.Minute
 
 // Signature is a request's AWS Signature Version 4, as the protocol has parsed it.
 type Signature struct {
-	// Malformed says why the request has no signature that could be checked. If it is set, the other fields are empty.
+	// Malformed is set if the request's signature is missing or cannot be parsed, and says why. The other fields are then empty.
 	Malformed error
 
 	AccessKeyID  string
@@ -26,14 +27,14 @@ type Signature struct {
 	StringToSign []byte
 	Value        []byte
 
-	// Wrong is set by RunAs if the credential exists, and the signature does not match or is not recent.
+	// Wrong is an output. RunAs sets it if the credential exists, but the signature does not match or its time is outside MaxClockSkew.
 	Wrong bool
 }
 
 var errNoCredential = fmt.Errorf("%w: this cluster has no AWS credential with this access key id; see conclave aws credential list",
 	policy.ErrUnauthenticated)
 
-// credential returns the record that the access key id names, or nil.
+// credential returns the record of the AWS credential that the signature's access key id names, or nil if there is none.
 func (sig *Signature) credential(s *fsm.State) *fsm.Certificate {
 	id, _ := warrant.ParseAccessKeyID(sig.AccessKeyID)
 	if c := s.CertificateRecord(id); c != nil && c.Token != nil && c.Token.Terms.AWS {
@@ -42,7 +43,8 @@ func (sig *Signature) credential(s *fsm.State) *fsm.Certificate {
 	return nil
 }
 
-// verifyFromMemory accepts a signature if this node can verify it from memory alone. If it returns false, verifyFully decides.
+// verifyFromMemory is the fast path for checking a signature: it uses neither the HSM nor the leader. It returns true if the credential's
+// secret is already in memory and the signature is accepted. False is not a refusal, but means that verifyFully must decide.
 func (s *Pipeline) verifyFromMemory(v *visitor, sig *Signature) bool {
 	state := s.cfg.Vault.Control.State()
 	c := sig.credential(state)
@@ -53,8 +55,8 @@ func (s *Pipeline) verifyFromMemory(v *visitor, sig *Signature) bool {
 	return secret != nil && s.verify(v, sig, state, c, secret) == nil
 }
 
-// verifyFully verifies a signature, and has the HSM decrypt the secret if necessary. It asks the leader before it refuses a credential
-// that may have been created or renewed a moment ago through another node.
+// verifyFully verifies a signature, and has the HSM decrypt the credential's secret if necessary. If the credential is unknown or has
+// expired, it first catches up with the leader, because another node may have created or renewed the credential a moment ago.
 func (s *Pipeline) verifyFully(ctx context.Context, v *visitor, sig *Signature) (err error) {
 	if sig.Malformed != nil {
 		return fmt.Errorf("%w: %w", policy.ErrUnauthenticated, sig.Malformed)
@@ -74,7 +76,8 @@ func (s *Pipeline) verifyFully(ctx context.Context, v *visitor, sig *Signature) 
 		return errNoCredential
 	}
 	v.serial = c.Serial
-	if c.RevokedAt != 0 { // the secret of a revoked credential is not decrypted again
+	// A revoked credential is refused without checking the signature, so that its secret is never decrypted again.
+	if c.RevokedAt != 0 {
 		v.revoked = true
 		return fmt.Errorf("%w: it was revoked at index %d", policy.ErrUnauthenticated, c.RevokedAt)
 	}
@@ -85,7 +88,7 @@ func (s *Pipeline) verifyFully(ctx context.Context, v *visitor, sig *Signature) 
 	return s.verify(v, sig, state, c, secret)
 }
 
-// verify makes the visitor the holder of the credential, if the signature is good and recent.
+// verify checks that the signature matches the secret and is recent. If so, it authenticates the caller v as the holder of credential c.
 func (s *Pipeline) verify(v *visitor, sig *Signature, state *fsm.State, c *fsm.Certificate, secret *awscreds.Secret) error {
 	if !secret.Verifies(sig.Scope, sig.StringToSign, sig.Value) {
 		sig.Wrong = true
@@ -94,7 +97,7 @@ func (s *Pipeline) verify(v *visitor, sig *Signature, state *fsm.State, c *fsm.C
 	}
 	if now, _ := v.clock(); now.Sub(sig.Time).Abs() > MaxClockSkew {
 		sig.Wrong = true
-		// The SDKs look for the words "Signature expired", and then correct their clock by the Date header.
+		// Keep the words "Signature expired". The AWS SDKs look for them, and then correct their clock from the reply's Date header.
 		return fmt.Errorf("%w: Signature expired: it was made at %s, and the cluster's time is %s; the limit is 5 minutes",
 			policy.ErrUnauthenticated, plain.Stamp(sig.Time), plain.Stamp(now))
 	}

@@ -19,45 +19,53 @@ var (
 	errRecalled = kind.New(kind.Unavailable, errWithdrawn.Error(), nil)
 )
 
-// itemStream is a Stream call in progress. It reads the next message only when every item of the previous message has begun, and it begins
-// no item while a full message of replies waits for the client. The node thus stops reading from a client that does not read its replies.
+// itemStream holds the state of one Stream call. Each message from the client carries several items, and each item is one request. The
+// stream reads the next message only when every item of the previous message has started. It starts no item while enough replies to fill a
+// message are waiting to be sent. The node thus stops reading from a client that does not read its replies.
 //
-// One worker runs cheap items one after another, because two workers would mostly contend for the same memory. Before a worker begins a
-// slow item it recruits another worker, which runs if a core is free or the first worker blocks. A timer does the same for an item that is
-// unexpectedly slow. A slow item therefore hardly delays other items, and cheap items do not need a goroutine each.
+// Cheap items run one after another on a single worker goroutine, because two workers would mostly contend for the same memory. Before a
+// worker starts a slow item, it wakes or starts a second worker, which runs if a core is free or the first worker blocks. If an item
+// turns out to be slow unexpectedly, a timer brings in the second worker. A slow item therefore hardly delays other items, and cheap
+// items do not need a goroutine each.
 type itemStream struct {
 	*items
 	stream  grpc.ServerStream
 	ctx     context.Context
-	end     context.CancelCauseFunc // the cause io.EOF means a normal end
+	end     context.CancelCauseFunc // cancels ctx and so ends the stream; the cause io.EOF means a normal end
 	workers sync.WaitGroup
 
 	mu         sync.Mutex
 	work, room sync.Cond
-	queue      []*vaultpb.Item // items that have not begun
+	queue      []*vaultpb.Item // items that were received and have not started yet
 	out        answers
 	running    int // number of items that are running
 	idle       int // number of workers that wait for work
 	recruited  bool
 	sending    bool
-	closed     error // why no more items come
+	closed     error // why the stream accepts no more items; nil while it still does
 
-	slow                    bool        // the last item was slow
-	steps, stepsAtLastCheck uint64      // counts items begun and messages sent; and that count when the timer last fired
-	timer                   *time.Timer // nil while the timer is not set
+	// slow is true if the last item took long. The next item is then expected to be slow too.
+	slow bool
+	// steps counts the items started and the messages sent. stepsAtLastCheck is its value when the timer was last set. If the two are equal
+	// when the timer fires, the workers have made no progress.
+	steps, stepsAtLastCheck uint64
+	// timer runs recruitIfStalled. It is nil while no timer is set.
+	timer *time.Timer
 }
 
-// answers are the replies for one message to the client.
+// answers collects the replies to finished items until they are sent to the client in one message.
 type answers struct {
-	replies  []*vaultpb.ItemReply
-	released [][]guard.Released // the guard's results for each reply
+	replies []*vaultpb.ItemReply
+	// released lists, for each reply, the results that the guard has allowed. They are checked again before the reply is sent.
+	released [][]guard.Released
 	bytes    int
 	since    time.Time
 }
 
 func (a *answers) full() bool { return len(a.replies) >= maxAnswers || a.bytes >= maxAnswerBytes }
 
-// RunStream runs each item of a stream as a request of its own, until the client or its credential ends the stream.
+// RunStream serves a Stream call, and runs each item as a separate request. It continues until the client ends the stream or the client's
+// credential is no longer valid.
 func RunStream(stream grpc.ServerStream, handle ItemHandler) error {
 	in, err := itemsOf(stream.Context(), handle)
 	if err != nil {
@@ -75,7 +83,8 @@ func RunStream(stream grpc.ServerStream, handle ItemHandler) error {
 	for range streamsOwnWorkers {
 		s.workers.Go(func() { s.serve(false) })
 	}
-	go s.receive() // not waited for, because only the return of RunStream interrupts RecvMsg
+	// RunStream does not wait for this goroutine, because a blocked RecvMsg is interrupted only when RunStream returns.
+	go s.receive()
 	s.end(s.waitForEnd())
 	s.mu.Lock()
 	s.work.Broadcast()
@@ -89,7 +98,8 @@ func RunStream(stream grpc.ServerStream, handle ItemHandler) error {
 	return nil
 }
 
-// hangUp closes the connection if a worker is still blocked in SendMsg because the client does not read. Only closing interrupts SendMsg.
+// hangUp closes the client's connection if a worker is still blocked in SendMsg, which happens when the client does not read its replies.
+// There is no other way to interrupt SendMsg.
 func (s *itemStream) hangUp() {
 	s.mu.Lock()
 	sending := s.sending
@@ -99,7 +109,7 @@ func (s *itemStream) hangUp() {
 	}
 }
 
-// waitForEnd returns when the stream has ended, or its credential is revoked.
+// waitForEnd blocks until the stream has ended or the caller's credential is revoked, and returns the reason.
 func (s *itemStream) waitForEnd() (err error) {
 	for at := uint64(0); err == nil; {
 		if at, err = s.pipeline.cfg.Vault.Control.NextRestriction(s.ctx, at); err == nil {
@@ -160,7 +170,8 @@ func (s *itemStream) endIfDone() {
 	}
 }
 
-// serve runs a worker. A worker that was started for a burst exits when it has nothing to do.
+// serve is the loop of one worker, which runs items and sends replies. burst is true for an extra worker that recruit has started. Such a
+// worker exits when it has nothing to do, whereas the stream's permanent workers wait for more work.
 func (s *itemStream) serve(burst bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -186,8 +197,9 @@ func (s *itemStream) serve(burst bool) {
 func (s *itemStream) sendable() bool { return len(s.out.replies) > 0 && !s.sending }
 func (s *itemStream) runnable() bool { return len(s.queue) > 0 && !s.out.full() }
 
-// recruit wakes or starts a worker for the remaining work. Each worker beyond the stream's own workers takes the slot of
-// one call. The caller holds mu.
+// recruit gets one more worker to help with the queued items and unsent replies. It wakes an idle worker if there is one.
+// Otherwise it starts an extra worker, provided that the client has a spare slot for a call in flight, which the worker then
+// occupies. The caller holds mu.
 func (s *itemStream) recruit() {
 	if s.recruited || s.ctx.Err() != nil || !s.runnable() && !s.sendable() {
 		return
@@ -207,8 +219,9 @@ func (s *itemStream) recruit() {
 	}
 }
 
-// noteStep records progress, and arranges for another worker to take over the remaining work if this step is slow. A worker calls it before
-// it unlocks mu for an operation that may take long.
+// noteStep is called by a worker just before it unlocks mu to run an item or send a message. It makes sure that the remaining work does not
+// wait for this step. If the step is expected to be slow, noteStep recruits another worker at once. While work remains, it also sets a
+// timer, in case the step is slow unexpectedly.
 func (s *itemStream) noteStep(slow bool) {
 	if s.steps++; slow {
 		s.recruit()
@@ -218,7 +231,8 @@ func (s *itemStream) noteStep(slow bool) {
 	}
 }
 
-// recruitIfStalled runs on the timer. It recruits a worker if work is left and no step has begun since the timer last fired.
+// recruitIfStalled is called by the stream's timer. It recruits another worker if work is waiting, and no worker has started an item or a
+// send since the timer was last set.
 func (s *itemStream) recruitIfStalled() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -244,7 +258,7 @@ func (s *itemStream) runNext() {
 	s.noteStep(s.slow || needsCurveOperation(item))
 	s.mu.Unlock()
 	began := time.Now()
-	reply, released, _ := s.runAsRequest(s.ctx, item) // the reply has the error
+	reply, released, _ := s.runAsRequest(s.ctx, item) // an error is already included in the reply
 	size, took := replySize(reply), time.Since(began)
 	s.mu.Lock()
 	s.running--
@@ -254,7 +268,7 @@ func (s *itemStream) runNext() {
 	s.out.replies, s.out.released, s.out.bytes = append(s.out.replies, reply), append(s.out.released, released), s.out.bytes+size
 }
 
-// replySize counts the parts of a reply whose size the caller chooses.
+// replySize estimates the size of a reply in bytes. It counts only the fields whose size depends on the caller's request.
 func replySize(r *vaultpb.ItemReply) int {
 	return len(r.GetEncrypt().GetCiphertext()) + len(r.GetDecrypt().GetPlaintext()) + len(r.GetRewrap().GetCiphertext()) +
 		len(r.GetSign().GetSignature())
@@ -271,7 +285,9 @@ func (s *itemStream) send() {
 	for i, released := range out.released {
 		if stillAllowed(released) {
 			message.released = append(message.released, released...)
-		} else { // only this item fails; the later check at the socket would have to close the whole connection
+		} else {
+			// The guard no longer allows this result, so fail only this item. If it were left to the final check at the socket, that check
+			// would have to close the whole connection.
 			out.replies[i] = vaultpb.FailedItem(out.replies[i].GetId(), errRecalled)
 		}
 	}
@@ -282,7 +298,8 @@ func (s *itemStream) send() {
 	s.sending = false
 }
 
-// take removes and returns the replies for one message. Items that ran concurrently may have produced more replies than fit.
+// take removes and returns as many waiting replies as fit into one message. Some may be left over, because items that ran concurrently can
+// produce more replies than fit.
 func (a *answers) take() answers {
 	n, bytes := 0, 0
 	for ; n < len(a.replies) && bytes < maxAnswerBytes; n++ {
@@ -295,7 +312,8 @@ func (a *answers) take() answers {
 	return taken
 }
 
-// stillAllowed reports whether the guard still allows results that have waited, because a key may have been stopped meanwhile.
+// stillAllowed asks the guard again whether results may be sent to the client. The results have waited in a queue, and use of their key may
+// have been stopped meanwhile.
 func stillAllowed(released []guard.Released) bool {
 	for i := range released {
 		if released[i].Again() != nil {

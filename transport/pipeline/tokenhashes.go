@@ -9,19 +9,21 @@ import (
 	"github.com/conclave-vault/conclave/fsm/warrant"
 )
 
-// rememberedTokens bounds the memory of tokenHashes to about 1 MiB, however many tokens a proxy sends over its connections.
+// rememberedTokens is the number of slots in the cache of token hashes. It limits the cache to about 1 MiB, however many different tokens a
+// proxy sends over its connections.
 const rememberedTokens = 1 << 14
 
-// tokenHashes caches the hash that warrant.ParseToken derives from a token's secret, because the derivation generates an Ed25519 key. It
-// caches no decision: every request reads from the state whether its token is valid. A token that is evicted from its slot by another token
-// only needs a new derivation.
+// tokenHashes caches the hash that warrant.ParseToken derives from an API token's secret. The derivation is slow, because it generates an
+// Ed25519 key. The cache holds no access decision: every request still checks in the cluster's state that its token is valid. If two tokens
+// share a slot, the only cost is that the evicted token's hash is derived again.
 type tokenHashes [rememberedTokens]atomic.Pointer[tokenHash]
 
-// tokenHash is a cache entry, keyed by the SHA-256 of the token's whole text. A token's id is not secret, so the id alone must never find
-// the derived hash. Neither field reveals the secret.
+// tokenHash is one cache entry. ofText is the SHA-256 of the token's whole text, and derived is the hash from warrant.ParseToken. Entries
+// are found by ofText and never by the token's id, because the id is not secret and must not be enough to authenticate. Neither field
+// reveals the token's secret.
 type tokenHash struct{ ofText, derived [32]byte }
 
-// derivedHashes serves all pipelines of a process, because the hash depends only on the text.
+// derivedHashes is the cache of token hashes. All pipelines in a process share it, because a hash depends only on the token's text.
 var derivedHashes tokenHashes
 
 // parse returns the same results as warrant.ParseToken, from the cache if possible.
@@ -41,5 +43,6 @@ func (t *tokenHashes) parse(text string) (id string, hash *[32]byte, err error) 
 	}
 	_, rest, _ := strings.Cut(text, "_")
 	id, _, _ = strings.Cut(rest, "_")
-	return strings.Clone(id), &known.derived, nil // a substring would keep the secret in memory for as long as a log holds the id
+	// The id is copied. A substring would keep the whole token, with its secret, in memory for as long as a log holds the id.
+	return strings.Clone(id), &known.derived, nil
 }

@@ -7,7 +7,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// requestHasNoDate reports whether the request of a method, given by its full name, has no date at any depth. checkDates can skip it then.
+// requestHasNoDate reports whether a method's request message has no timestamp field, even in nested messages. checkDates can skip the
+// requests of such a method. method is the full gRPC method name.
 func requestHasNoDate(method string) bool {
 	found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(method[1:], "/", ".")))
 	m, ok := found.(protoreflect.MethodDescriptor)
