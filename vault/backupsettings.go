@@ -8,18 +8,20 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 )
 
-// kindSettings asks a node for the settings that a backup may hold.
+// kindSettings is the kind of the node-to-node request that asks a node for those of its settings that may be included in a backup.
 const kindSettings = "settings"
 
-// maxSettingsBytes is far above any real node's settings. It keeps a faulty node from making the manifest too large to be read.
+// maxSettingsBytes limits the size of one node's settings in a backup, so that a faulty node cannot make the backup's manifest too large to
+// be read. Real settings are far smaller.
 const maxSettingsBytes = 64 << 10
 
-// offerSettings gives this node's settings to every node that writes a backup.
+// offerSettings registers the handler that returns this node's settings to any node that is writing a backup.
 func (b *Backups) offerSettings(own backup.Settings) {
 	control.Handle(b.plane, kindSettings, func(context.Context, struct{}) (backup.Settings, error) { return own, nil })
 }
 
-// collectSettings leaves out the nodes that are down or run an older release, because a backup must not depend on them.
+// collectSettings asks every node for its settings, to include them in a backup. It leaves out the nodes that are down or run an older
+// release, because a backup must not depend on them.
 func (b *Backups) collectSettings(ctx context.Context, s *fsm.State) map[fsm.NodeID]backup.Settings {
 	type answer struct {
 		node     fsm.NodeID

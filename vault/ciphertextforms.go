@@ -14,11 +14,12 @@ import (
 	"github.com/conclave-vault/conclave/vault/guard"
 )
 
-// A ciphertext that Vault's API made can arrive by any protocol. This file converts it into the request that Vault's API would make, before
-// anything is authorised, so that grants and approvals see the same use by either route. Only prefixes choose the format.
+// A client can send a ciphertext from Vault's API for decryption through any protocol. This file converts such a request into the request
+// that Vault's API would have made. The conversion happens before authorisation, so that grants and approvals see the same use of the key
+// whichever protocol carried it. The format of a ciphertext is decided by its prefix alone.
 
-// recognise validates a ciphertext, finds its key, and decodes Vault's text form if the ciphertext has that form.
-// The decoded content is a bare ciphertext, unless it begins with the key's header.
+// recognise validates a ciphertext and finds its key. If the ciphertext has Vault's text form (vault:vVERSION:BASE64), recognise also
+// decodes it. The decoded bytes are treated as plain AES-GCM (see Bare), unless they begin with Conclave's header for that key.
 func (cr *Crypto) recognise(ctx context.Context, req guard.Request, in Ciphertext) (Ciphertext, *fsm.Key, error) {
 	var bare *Bare
 	if version, body, ok := vaulttext.Parse(in.Bytes); ok {
@@ -28,7 +29,8 @@ func (cr *Crypto) recognise(ctx context.Context, req guard.Request, in Ciphertex
 		in.Bytes, in.Version, in.text = body, fsm.Version(version), true
 		bare = cmp.Or(in.Bare, in.Context.asBare())
 	}
-	if err := cmp.Or(in.validate(), bare.validate(nil)); err != nil { // first, so that the answer does not reveal whether the key exists
+	// Validate before looking up the key, so that the error for an invalid request does not reveal whether the key exists.
+	if err := cmp.Or(in.validate(), bare.validate(nil)); err != nil {
 		return in, nil, err
 	}
 	req.Reason, req.Input = in.Reason, in.input()
@@ -43,8 +45,9 @@ func errOtherVersion(asked, made fsm.Version) error {
 	return fmt.Errorf("%w: the request names version %d, but the ciphertext was made with version %d", control.ErrInvalid, asked, made)
 }
 
-// asBare returns what the context means for a bare ciphertext. The single pair associated_data=BASE64 stands for Vault's parameter of
-// that name. Any other pair gives nil: ignoring it would let a grant on one context open every bare ciphertext.
+// asBare converts an encryption context into the associated data of a bare ciphertext, which is plain AES-GCM and has no context. An empty
+// context gives no associated data. The single pair associated_data=BASE64 stands for Vault's parameter of that name. For any other
+// context, asBare returns nil. If other pairs were ignored, a grant that is limited to one context could decrypt every bare ciphertext.
 func (c Context) asBare() *Bare {
 	encoded, given := c[derivationData]
 	associated, err := base64.StdEncoding.DecodeString(encoded)
@@ -58,13 +61,16 @@ func hasHeader(ciphertext []byte, id fsm.KeyID) bool {
 	return len(ciphertext) >= headerSize && header{key: [16]byte(ciphertext[1:17])}.names(id)
 }
 
-// explain adds to a failed decryption which protocol made the ciphertext, and what that protocol binds it to.
+// explain adds a hint to the error of a decryption that failed verification. It guesses from the ciphertext's form which API made it, and
+// tells the caller how to pass the ciphertext and its context or associated data.
 func (c Ciphertext) explain(err error, k *fsm.Key) error {
 	if !errors.Is(err, control.ErrNotVerified) {
 		return err
 	}
 	headed := hasHeader(c.Bytes, k.ID)
-	decoded, _ := base64.StdEncoding.AppendDecode(nil, c.Bytes[:min(len(c.Bytes), headerSize/3*4)]) // anything else is too short
+	// Check whether the caller sent a ciphertext that is still in base64. Only enough for a header is decoded. The error is ignored,
+	// because input that is not base64 decodes to fewer bytes than a header has.
+	decoded, _ := base64.StdEncoding.AppendDecode(nil, c.Bytes[:min(len(c.Bytes), headerSize/3*4)])
 	var origin string
 	switch {
 	case c.text && (headed || k.Derivation != fsm.DerivationNone):
