@@ -12,7 +12,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
-// Base is what a node must remember about a backup in order to write increments to it. It holds no key material.
+// Base is what a node remembers about a full backup, so that it can later write increments. An increment is a file with only the changes
+// since that backup. A Base holds no key material.
 type Base struct {
 	digest    [32]byte
 	recipient []byte
@@ -20,17 +21,18 @@ type Base struct {
 	records   *fsm.Baseline
 }
 
-// BaseOf returns the base for the backup of a state.
+// BaseOf returns the Base for writing increments to a full backup of the state s.
 func BaseOf(s *fsm.State) *Base {
 	master, _ := s.Master()
 	return &Base{s.Digest(), master.Backup, *s.Frontier(), s.Baseline()}
 }
 
-// IsIncrement reports whether the file holds the changes since a backup. Its manifest describes the state after them.
+// IsIncrement reports whether the manifest belongs to an increment, a file that holds only the changes since a full backup. The manifest of
+// an increment describes the state after those changes.
 func (m Manifest) IsIncrement() bool { return m.Base != [32]byte{} }
 
-// WriteIncrement writes all that has changed since a backup: the records of the state that differ, and the events that came after it.
-// The two files together are a backup of the later state.
+// WriteIncrement writes everything that has changed since the full backup that base describes: the state records that differ, and the newer
+// events. The full backup and the increment together are a backup of the current state.
 func WriteIncrement(w io.Writer, s Source, base *Base) (Manifest, error) {
 	if err := s.State.Damage(); err != nil {
 		return Manifest{}, err
@@ -38,7 +40,8 @@ func WriteIncrement(w io.Writer, s Source, base *Base) (Manifest, error) {
 	if master, _ := s.State.Master(); !bytes.Equal(master.Backup, base.recipient) {
 		return Manifest{}, errors.New("the master key has changed since the last backup, so the next one must be a full backup")
 	}
-	tree, err := fsm.NewFrontier(base.tree.Size(), base.tree.Hashes()) // a copy, since it is appended to
+	// Copy the base's Merkle tree, because writing the increment appends to the tree.
+	tree, err := fsm.NewFrontier(base.tree.Size(), base.tree.Hashes())
 	if err != nil {
 		return Manifest{}, err
 	}
@@ -48,7 +51,8 @@ func WriteIncrement(w io.Writer, s Source, base *Base) (Manifest, error) {
 	})
 }
 
-// Continues returns an error unless m is the manifest of an increment to the given backup, by a node that the custodians know.
+// Continues checks that m is the manifest of an increment to the backup whose manifest is base. It also checks that the node that wrote the
+// increment is in a roster that the custodians have signed.
 func (m Manifest) Continues(base Manifest) error {
 	known := len(base.Rosters)
 	switch {
@@ -62,7 +66,8 @@ func (m Manifest) Continues(base Manifest) error {
 	return nil
 }
 
-// ContentWith is Content for the backup together with an increment that continues it.
+// ContentWith opens the full backup f together with an increment to it. It is like Content, but the result
+// includes the increment's changes.
 func (f *File) ContentWith(increment *File, key *ceremony.BackupIdentity) (*Content, error) {
 	base, err := f.Content(key)
 	if err != nil {
@@ -75,7 +80,7 @@ func (f *File) ContentWith(increment *File, key *ceremony.BackupIdentity) (*Cont
 	return c, err
 }
 
-// changedState applies an increment to the state of its base.
+// changedState returns the state that an increment describes. It reads the state of the full backup, and applies the increment's changes.
 func (c *Content) changedState() (*fsm.State, error) {
 	earlier, err := c.base.State()
 	if err != nil {
@@ -85,7 +90,7 @@ func (c *Content) changedState() (*fsm.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = closer.Close() }() // it was only read
+	defer func() { _ = closer.Close() }() // the data was only read, so a failed Close loses nothing
 	s, err := earlier.ApplyDelta(r)
 	if err != nil {
 		return nil, release.Wrap(ErrBackup, err)
@@ -93,7 +98,8 @@ func (c *Content) changedState() (*fsm.State, error) {
 	return s, nil
 }
 
-// eventsWithBase yields the events of the base and then the events of the increment, starting at the later state's retention point.
+// eventsWithBase yields the events of the full backup, followed by the increment's own events. It skips the events before the retention
+// point of the increment's state, because that state no longer keeps them.
 func (c *Content) eventsWithBase(own iter.Seq2[[]byte, error]) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		leaf := c.base.file.manifest.First
