@@ -11,8 +11,9 @@ import (
 	"github.com/conclave-vault/conclave/vault/guard"
 )
 
-// A key with an fsm.Derivation reads and writes the ciphertexts of Vault's derived keys. They have no header, so the request names the
-// version. Their two inputs come as pairs of the Context, in base64, so that grants and approvals see them as with any other key.
+// A key with an fsm.Derivation uses the ciphertext format of HashiCorp Vault's derived keys. That format has no header, so the request must
+// name the key version. The derivation context and the associated data are passed in base64, as two entries of the request's Context with
+// the names below. Grants and approvals can thus check them as they check the context of any other key.
 const (
 	derivationContext = "context"
 	derivationData    = "associated_data"
@@ -33,7 +34,8 @@ func (cr *Crypto) derivedUse(k guard.Key, s guard.Selected, bound Context) (deri
 	inputs := map[string][]byte{}
 	for name, value := range bound {
 		decoded, err := base64.StdEncoding.DecodeString(value)
-		canonical := base64.StdEncoding.EncodeToString(decoded) == value // another spelling would avoid a deny that names the context
+		// Accept only canonical base64. With another encoding of the same bytes, a caller could evade a deny rule that names the context.
+		canonical := base64.StdEncoding.EncodeToString(decoded) == value
 		if err != nil || !canonical || name != derivationContext && name != derivationData {
 			return derivedUse{}, fmt.Errorf("%w: key %s is derived, and its context has only the pairs %s=BASE64 and %s=BASE64",
 				control.ErrInvalid, s.Key.Name, derivationContext, derivationData)

@@ -15,35 +15,37 @@ import (
 )
 
 const (
-	// importKeyLife is how long an import key waits for its material. That is long enough to carry a file to the
-	// machine that has the material, and then to the officer who imports it.
+	// importKeyLife is how long an import key stays valid. An hour is enough to carry its public key to the machine that has the key
+	// material, and to carry the wrapped material to the officer who imports it.
 	importKeyLife = time.Hour
-	// maxImportKeys bounds the unused import keys in one token, because each costs memory there and seconds of CPU time.
+	// maxImportKeys limits the unused import keys in one token, because each takes memory in the token and seconds of CPU time to generate.
 	maxImportKeys = 16
-	// spareImportKeys is how many more import keys may wait, each for an identity that has no other on this node, so
-	// that one caller cannot keep everybody from importing. Each administrator can have one import key even beyond
-	// that, because they may have to import a stolen key in order to report it.
+	// spareImportKeys is how many unused import keys are allowed beyond maxImportKeys. Only an identity that has no unused import key on
+	// this node gets a spare key, so that one caller cannot block all imports. Each administrator can get one import key even when the
+	// spare keys are used up, because they may have to import a stolen key in order to report it.
 	spareImportKeys = 48
-	// maxOutcomes bounds the used import keys that are remembered, at about 5 KiB each. The oldest is forgotten first.
+	// maxOutcomes is how many used import keys a node remembers, together with the results of their imports. Each takes about 5 KiB. The
+	// oldest is forgotten first.
 	maxOutcomes = 1000
 )
 
-// ImportKey is the key to which a client wraps material. Its private key is only in the token of Node, and serves
-// one import of Name with Algorithm. An open import key has no Algorithm, and accepts any key.
+// ImportKey is a single-use key pair for importing a key. The client wraps the key material to its public key, and its private key exists
+// only in the token of Node. It can import only a key with the given Name and Algorithm. If Algorithm is empty, the import key is called
+// open, and can import any key.
 type ImportKey struct {
 	ID        string        `cbor:"id"` // NODE/UUID
 	Node      fsm.NodeID    `cbor:"node"`
 	Name      fsm.KeyName   `cbor:"name"`
 	Algorithm hsm.Algorithm `cbor:"algorithm"`
-	Form      hsm.Form      `cbor:"form"`       // of wrapping
+	Form      hsm.Form      `cbor:"form"`       // how the material must be wrapped
 	PublicKey []byte        `cbor:"public_key"` // DER SubjectPublicKeyInfo
 	ExpiresAt time.Time     `cbor:"expires_at"`
-	Index     uint64        `cbor:"index"`               // of that node's state when it was made
-	InDevice  bool          `cbor:"in_device,omitempty"` // see hsm.Info.Opaque
-	Warning   string        `cbor:"-"`                   // set if a soft token holds it although the cluster has a device
+	Index     uint64        `cbor:"index"`               // the log index that Node had applied when it made the key
+	InDevice  bool          `cbor:"in_device,omitempty"` // the host never sees the material: see hsm.Info.Opaque
+	Warning   string        `cbor:"-"`                   // set if the key is in a soft token although the cluster has an HSM
 }
 
-// checkMaterial refuses material whose import is certain to fail, before the import key is spent on it.
+// checkMaterial refuses wrapped material whose import is certain to fail, so that the single-use import key is not wasted on it.
 func (k ImportKey) checkMaterial(q importQuery) error {
 	if q.Form != "" && q.Form != k.Form {
 		return fmt.Errorf("%w: the import key takes the form %s, but the material is wrapped as %s; wrap it again with that hash "+
@@ -61,20 +63,20 @@ type importKeys struct {
 	held map[string]*heldImport
 }
 
-// heldImport is an import key on this node, before and after its import. The outcome is kept until the import key
-// expires, so that a client who lost the answer gets it by repeating the request.
+// heldImport is this node's record of one import key. After the import it also holds the result, until the import key expires. A client
+// that lost the reply can thus get it by repeating the request.
 type heldImport struct {
 	ImportKey
 	owner    policy.Principal
 	key      hsm.ImportKey
-	deadline time.Time // by the monotonic clock: the wall clock may be set back
-	used     bool      // guarded by importKeys.mu; it no longer waits for material
+	deadline time.Time // the expiry on the monotonic clock, because the wall clock may be set back
+	used     bool      // an import has consumed the key; guarded by importKeys.mu
 
-	mu      sync.Mutex // one import at a time
+	mu      sync.Mutex // allows only one import with this key at a time
 	request fsm.RequestID
-	asked   [sha256.Size]byte // what that request was for
+	asked   [sha256.Size]byte // a hash of the request's parameters
 	outcome *imported
-	failure string // why there is no outcome
+	failure string // why the import failed, if outcome is nil
 }
 
 func (k *importKeys) checkRoom(owner fsm.Actor) error {
@@ -98,7 +100,8 @@ func (k *importKeys) checkRoomLocked(owner fsm.Actor) error {
 	return nil
 }
 
-// spend marks an import key as used, which makes room for a new import key. Beyond maxOutcomes it forgets the oldest used key.
+// spend marks an import key as used, which makes room for a new import key. If the node now remembers more than maxOutcomes used
+// keys, it forgets the oldest.
 func (k *importKeys) spend(h *heldImport) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -130,7 +133,8 @@ func (k *importKeys) put(h *heldImport) error {
 	return nil
 }
 
-// find returns the import key that a query names, if it was made for that caller and, unless it is open, for that name and algorithm.
+// find returns the import key that a query names. The key must be unexpired and belong to the caller. If it was made for a particular key
+// name and algorithm, the query must match them.
 func (k *importKeys) find(q importQuery, now time.Time) (*heldImport, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -146,7 +150,8 @@ func (k *importKeys) find(q importQuery, now time.Time) (*heldImport, error) {
 	return h, nil
 }
 
-// newestOpen returns the owner's newest open import key that still waits for material, or the zero value.
+// newestOpen returns the owner's newest unused import key that is open, which means not tied to a key name and algorithm. It returns the
+// zero value if there is none.
 func (k *importKeys) newestOpen(_ context.Context, owner fsm.Actor) (newest ImportKey, _ error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -12,11 +12,12 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 )
 
-// receive turns wrapped material into what an import commits. Every import of a private or secret key passes here.
+// receive unwraps a client's key material, and returns it in the form that the catalog stores. It also tries the key on the other nodes.
+// Every import of a private or secret key goes through receive.
 func (ks *Keys) receive(ctx context.Context, q importQuery, w Wrapped) (imported, error) {
 	q.ImportKey, q.Wrapped, q.Form = w.ImportKey, w.Bytes, w.Form
 	made, err := ks.askHolder(ctx, q)
-	if err != nil || made.storedIn(ks.plane.State(), q.Name) { // a repeated request keeps its first outcome
+	if err != nil || made.storedIn(ks.plane.State(), q.Name) { // the key is already stored, so this request is a repetition
 		return made, err
 	}
 	warnings, err := ks.tryOnOthers(ctx, made, q.Algorithm)
@@ -29,8 +30,8 @@ func (ks *Keys) receive(ctx context.Context, q importQuery, w Wrapped) (imported
 	return made, err
 }
 
-// tryOnOthers opens imported material on the nodes that did not unwrap it, because HSMs differ in what they accept.
-// Only a rejection is an error. A node that cannot try the material gives a warning, so an outage stops no import.
+// tryOnOthers checks that the other nodes can open a key that one node has imported, because HSMs differ in the keys that they accept. It
+// fails only if a node rejects the key. A node that is unable to try only causes a warning, so that an outage does not block imports.
 func (ks *Keys) tryOnOthers(ctx context.Context, made imported, alg hsm.Algorithm) (warnings []string, err error) {
 	m := made.Material
 	key := hsm.WrappedKey{Blob: m.Blob, MAC: m.MAC, Binding: hsm.Binding{
@@ -56,7 +57,8 @@ func (ks *Keys) tryOnOthers(ctx context.Context, made imported, alg hsm.Algorith
 		if t.rejected {
 			return nil, rejectedImport(t.node, alg)
 		}
-		if errors.Is(t.err, control.ErrOutcomeUnknown) { // its advice to repeat the request is not meant for the importer
+		// Replace this error, because its text would wrongly advise the importing client to repeat the request.
+		if errors.Is(t.err, control.ErrOutcomeUnknown) {
 			t.err = errors.New("it did not answer")
 		}
 		if t.err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 )
 
-// SaveBase is SaveOwn for a backup to which increments will be written.
+// SaveBase writes a full backup, as SaveOwn does. It also returns the Base that SaveIncrement needs to write increments to that backup.
 func (b *Backups) SaveBase(ctx context.Context, w io.Writer) (backup.Manifest, *backup.Base, error) {
 	s, alone, err := b.present(ctx)
 	if err != nil {
@@ -31,7 +31,7 @@ func (b *Backups) SaveIncrement(ctx context.Context, w io.Writer, base *backup.B
 	return m, b.explain(err)
 }
 
-// EachEvent visits the events of the lifecycle log from a leaf up to a size.
+// EachEvent calls visit for each event of the lifecycle log, from position leaf up to but not including position size.
 func (b *Backups) EachEvent(ctx context.Context, leaf, size uint64, visit func(fsm.Event)) error {
 	for data, err := range b.events(ctx, leaf, size) {
 		if err != nil {

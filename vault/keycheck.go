@@ -15,12 +15,13 @@ type Tried struct {
 	Needs   fsm.Needs
 	Key     fsm.Key
 	Index   uint64
-	// NeedsOverride is the text of fsm.State.NeedsOverride, for a caller who may destroy the key.
+	// NeedsOverride explains why the key cannot be destroyed without an override (see fsm.State.NeedsOverride). It is set only for a caller
+	// who has the right to destroy the key.
 	NeedsOverride string
 }
 
-// Check tries a change on a copy of the state, for any caller who may see the key. It returns a refusal in
-// Tried.Refused rather than as an error, because nobody has attempted the change.
+// Check makes a dry run of a change to a key, on a copy of the state. Any caller who may see the key can ask. If the change would be
+// refused, Check returns the reason in Tried.Refused and not as an error, because nobody has really attempted the change.
 func (ks *Keys) Check(ctx context.Context, c policy.Principal, cmd fsm.ChangeKey) (Tried, error) {
 	s, err := ks.plane.CurrentFor(ctx, c, fsm.ListKeys, fsm.Resource{})
 	if err == nil {
@@ -34,7 +35,8 @@ func (ks *Keys) Check(ctx context.Context, c policy.Principal, cmd fsm.ChangeKey
 	}
 	out := Tried{Refused: policy.Authorize(s, c, fsm.ActionOf(cmd), s.Concerned(cmd)), Index: s.Applied()}
 	if out.Refused == nil && s.DependsOnUses(cmd) != nil {
-		_ = ks.plane.CollectUses(ctx, cmd) // the real command does not wait for a missing node either
+		// Ignore a node that fails to report its recent uses, as the real command does.
+		_ = ks.plane.CollectUses(ctx, cmd)
 		if s, err = ks.plane.Current(ctx); err != nil {
 			return Tried{}, err
 		}

@@ -21,7 +21,7 @@ type sortValue struct {
 	text string
 }
 
-// unplanned sorts after every date.
+// unplanned is the sort value of a key that has no planned date. It sorts after every real date.
 const unplanned = fsm.Time(math.MaxInt64)
 
 // keyOrders maps each value of KeyFilter.OrderBy to the function that gives a key's sort value.
@@ -60,8 +60,8 @@ var keyOrders = map[string]func(*fsm.State, *fsm.Key) sortValue{
 	},
 }
 
-// position is a key's position in a sorted list. A page token carries the sort values themselves, so the next page does not
-// depend on that key any more, and an invented token reveals nothing about a key that the caller may not read.
+// position is a key's position in a sorted list. A page token holds a whole position, and not just a reference to the page's last key. The
+// next page is thus unaffected if that key changes, and a forged token reveals nothing about a key that the caller may not read.
 type position struct {
 	sortValue
 	name fsm.KeyName
@@ -88,7 +88,8 @@ func readPosition(order, token string) (position, error) {
 	return position{}, fmt.Errorf("%w: the page token %.40q is not of this order; list again from the beginning", control.ErrInvalid, token)
 }
 
-// sortedPage returns one page in the filter's order. It visits each candidate once, and holds at most two pages.
+// sortedPage returns one page of the matching keys, sorted by f.OrderBy. It makes a single pass over the keys, and keeps at most
+// two pages of them in memory.
 func (f KeyFilter) sortedPage(
 	ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, token string, size int,
 ) (KeyPage, error) {
@@ -108,7 +109,7 @@ func (f KeyFilter) sortedPage(
 	var (
 		best  []position
 		total uint64
-		more  bool // keys were dropped, so best[size-1] is the one to beat
+		more  bool // there is a next page, so a key that sorts after best[size-1] can be skipped
 	)
 	trim := func() {
 		slices.SortFunc(best, compare)
@@ -138,8 +139,9 @@ func (f KeyFilter) sortedPage(
 	return page, nil
 }
 
-// eachMatch visits all keys that the caller may read and the filter chooses. As in scan, rights are checked before the filter,
-// except for names and states if the caller can read them in the log anyway. visit must not retain the key (see State.Walk).
+// eachMatch calls visit for each key that the caller may read and that matches the filter. Like scan, it checks the caller's rights before
+// it applies the filter. The exception is a caller who may read the lifecycle log: they can see all names and states anyway, so those
+// filters may come first. visit must not retain the key (see State.Walk).
 func (f KeyFilter) eachMatch(ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, visit func(*fsm.Key)) error {
 	named, perhaps := f.named(), policy.Sieve(s, c, fsm.ReadKey)
 	readsLog, looked := policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil, 0

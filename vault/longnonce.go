@@ -9,8 +9,9 @@ import (
 	"github.com/conclave-vault/conclave/vault/guard"
 )
 
-// usesLongNonce reports whether this node's device encrypts with 16-byte nonces. It returns an error if readers could not open such a
-// ciphertext: a bare ciphertext has no header to give the nonce's length, and a node of feature level 1 does not know the header's format.
+// usesLongNonce reports whether this node's HSM encrypts with 16-byte nonces. It returns an error in the two cases where such a ciphertext
+// could not be decrypted later. A bare ciphertext has no header in which to record the nonce's length. And in a cluster at feature level 1,
+// some nodes may not understand the header that records it.
 func (cr *Crypto) usesLongNonce(ctx context.Context, in Plaintext) (bool, error) {
 	if !cr.gcm.LongNonce {
 		return false, nil
@@ -23,7 +24,7 @@ func (cr *Crypto) usesLongNonce(ctx context.Context, in Plaintext) (bool, error)
 	return true, cr.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(fsm.LongNonceLevel, what) })
 }
 
-// decrypt opens the bytes that follow the header.
+// decrypt decrypts body, which is the part of a ciphertext that follows the header h.
 func (h header) decrypt(ctx context.Context, k guard.Key, body []byte, c Context) ([]byte, error) {
 	if h.longNonce {
 		return k.DecryptLongNonce(ctx, body, h.aad(c))

@@ -9,7 +9,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// Mount returns the record of a folder, or nil. A caller who has no rights in the folder learns only its switches.
+// Mount returns the record of the mount for a folder, or nil if there is none. A caller who has no rights in the folder gets only the
+// fields that decide how requests are handled, as from MountSwitches.
 func (ks *Keys) Mount(ctx context.Context, c policy.Principal, folder string) (*fsm.Mount, uint64, error) {
 	s, err := ks.plane.CurrentFor(ctx, c, fsm.ListKeys, fsm.Resource{})
 	if err != nil {
@@ -22,9 +23,9 @@ func (ks *Keys) Mount(ctx context.Context, c policy.Principal, folder string) (*
 	return m, s.Applied(), nil
 }
 
-// MountSwitches returns the part of a folder's record that decides how a request of Vault's API is handled, or
-// nil. Every such request calls it, even for keys whose class works without a quorum, so it reads this node's
-// state with or without a lease. A change of a mount is acknowledged only when every serving node has it.
+// MountSwitches returns the fields of a folder's mount that decide how a request to the Vault-compatible API is handled, or nil if the
+// folder has no mount. It reads this node's state even without a lease. Every such request calls it, including requests for keys that must
+// work without a quorum. A change to a mount is acknowledged only once every serving node has applied it.
 func (ks *Keys) MountSwitches(ctx context.Context, c policy.Principal, folder string) (*fsm.Mount, uint64, error) {
 	if err := ks.plane.AuthorizeHere(ctx, c, fsm.ListKeys); err != nil {
 		return nil, 0, err
@@ -44,8 +45,8 @@ func switchesOf(m *fsm.Mount) *fsm.Mount {
 	return &fsm.Mount{Folder: m.Folder, Path: m.Path, Disabled: m.Disabled, NoUpsert: m.NoUpsert, Options: options}
 }
 
-// Mounts lists a page of the records whose paths begin with prefix, and in whose folders the caller has rights.
-// The page token is the folder at which the page begins.
+// Mounts returns a page of the mounts whose paths begin with prefix. It includes a mount only if the caller has rights in its folder. The
+// page tokens, from and next, name the folder at which a page begins.
 func (ks *Keys) Mounts(ctx context.Context, c policy.Principal, prefix, from string) (page []*fsm.Mount, next string, _ uint64, _ error) {
 	const pageSize = 1000
 	if err := ks.plane.Authorize(ctx, c, fsm.ListKeys, fsm.Resource{}); err != nil {

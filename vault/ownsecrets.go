@@ -12,8 +12,8 @@ import (
 type secretKind struct {
 	name       fsm.KeyName
 	seal, open fsm.Action
-	// label names the purpose in the ciphertext's context, so that kinds which share a key cannot be opened as each other.
-	// Stored ciphertexts depend on it.
+	// label is the name of the encryption context entry that holds a secret's purpose. Kinds that share a key have different labels, so
+	// that a secret of one kind cannot be decrypted as another kind. Do not change a label: stored ciphertexts depend on it.
 	label string
 }
 
@@ -23,7 +23,8 @@ var (
 	awsSecrets      = secretKind{fsm.CredentialKey, fsm.OpSealCredential, fsm.OpOpenCredential, "sha256"}
 )
 
-// ownSecrets implements identity.Secrets. The node uses the key in its own name, through the guard.
+// ownSecrets encrypts and decrypts the cluster's own secrets, and implements identity.Secrets. Each use of the key goes through the guard,
+// with the node itself as the caller.
 type ownSecrets struct {
 	kind   secretKind
 	keys   *Keys
@@ -51,12 +52,13 @@ func (o ownSecrets) request(op fsm.Action) guard.Request {
 	return guard.Request{Caller: o.keys.plane.Self(o.keys.plane.State()), Op: op, Name: o.kind.name}
 }
 
-// withoutExit returns a context for a result that stays in the node, so that the guard does not treat the caller's connection as its exit.
+// withoutExit returns a context for a key operation whose result stays inside the node. It hides the request's guard.Exit, so that the
+// guard does not treat the result as one that is sent over the client's connection.
 func withoutExit(ctx context.Context) context.Context {
 	return context.WithValue(ctx, guard.ExitKey, false)
 }
 
-// makeOwn makes one of the cluster's own AES keys when it is first needed.
+// makeOwn creates one of the AES keys that the cluster uses for its own secrets, unless the key already exists.
 func (ks *Keys) makeOwn(ctx context.Context, name fsm.KeyName) error {
 	if ks.plane.State().KeyRecord(name) != nil {
 		return nil

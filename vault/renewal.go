@@ -10,8 +10,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// These are calls between nodes, which a leader makes if it is sealed or drained. No key can have a standing order
-// until every node knows these calls.
+// A leader that is sealed or drained cannot use a CA's key, so it asks another node through these calls. Automatic renewal cannot be turned
+// on for any CA until every node knows them.
 const (
 	kindRenew     = "renew-ca"
 	kindPublishes = "publishes-crl"
@@ -32,8 +32,9 @@ func (sc *scheduler) checkPublishesCRL(ctx context.Context, d fsm.Due) (struct{}
 	return struct{}{}, sc.issuers.Publishes(ctx, fsm.KeyName(d.Subject), d.Version)
 }
 
-// renewalCommand returns the command that renews a CA. It checks the owner's rights again after the signature, because replicas refuse
-// the command if anything was restricted since the check, and generating a key can take seconds.
+// renewalCommand generates and certifies a CA's next version, and returns the command that commits this renewal. It checks the rights of
+// the renewal's owner both before and after that work. The second check is needed because generating a key can take seconds, and replicas
+// refuse the command if anything was restricted since the last check.
 func (sc *scheduler) renewalCommand(ctx context.Context, s *fsm.State, d fsm.Due) (fsm.ExecuteDue, error) {
 	if err := sc.checkMayRenew(ctx, s, d); err != nil {
 		return fsm.ExecuteDue{}, err
@@ -42,7 +43,7 @@ func (sc *scheduler) renewalCommand(ctx context.Context, s *fsm.State, d fsm.Due
 	if err != nil {
 		return c, err
 	}
-	c.Due = d // a peer does not choose what the leader proposes
+	c.Due = d // overwrite the peer's value, so that a peer cannot choose what the leader proposes
 	s = sc.plane.State()
 	if c.Renewed != nil {
 		c.Renewed.Checked = s.Applied()
@@ -59,8 +60,8 @@ func (sc *scheduler) checkMayRenew(ctx context.Context, s *fsm.State, d fsm.Due)
 	return err
 }
 
-// checkMayTakeOver returns an error, which keeps a CA's successor waiting, while the successor has an obstacle or no
-// node can sign its CRL, as in a sealed cluster.
+// checkMayTakeOver returns an error if a CA must not switch to its next version yet. That is the case if policy.SwitchObstacle finds an
+// obstacle, or if no node can sign the new version's CRL, as in a sealed cluster.
 func (sc *scheduler) checkMayTakeOver(ctx context.Context, s *fsm.State, d fsm.Due) error {
 	k := s.KeyRecord(fsm.KeyName(d.Subject))
 	next, certified := s.Issuers().Of(fsm.KeyName(d.Subject)).Chain(d.Version)

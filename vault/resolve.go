@@ -11,17 +11,20 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// Resolved is what a protocol must know of a key to use it, and to say in its own terms why a use was refused.
+// Resolved describes a key to a protocol front end. The front end needs it to use the key, and to explain a
+// refusal in its protocol's terms.
 type Resolved struct {
 	Key *fsm.Key
 	// Enabled reports that the primary version is active, and that nothing else prevents its use.
 	Enabled bool
-	// Supported lists the uses that fit the key, as grants name them. Permitted lists the supported uses that the caller has the right to.
+	// Supported lists the operations that the key can perform, by the names that grants use. Permitted lists the supported operations for
+	// which the caller has the right.
 	Supported, Permitted []fsm.Action
 	Index                uint64
 }
 
-// Resolve finds a key by its name or its id, for a caller who may read it or use it in any way. Bound is the context of the intended use.
+// Resolve finds a key by its name or its id. The caller must have the right to read the key, or to use it in some way. bound is the
+// encryption context of the intended use.
 func (ks *Keys) Resolve(ctx context.Context, c policy.Principal, name fsm.KeyName, id fsm.KeyID, bound Context) (Resolved, error) {
 	policy.Note(ctx, fsm.ReadKey)
 	if name != "" && id != "" {
@@ -38,7 +41,8 @@ func (ks *Keys) Resolve(ctx context.Context, c policy.Principal, name fsm.KeyNam
 			return r, nil
 		}
 	}
-	s, err := ks.plane.Current(ctx) // as with a use, only a current state may refuse
+	// This node's state may be stale. As with a use of a key, a refusal must be based on a current state.
+	s, err := ks.plane.Current(ctx)
 	if err != nil {
 		return Resolved{}, err
 	}

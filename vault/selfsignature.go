@@ -14,9 +14,9 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// selfSign makes the self-signature of a version's OpenPGP certificate, which verifiers need before the version becomes active.
-// The node builds the message again from its own record of the version, so the caller chooses only the user ID. The caller sends
-// the whole message because an approval is bound to its digest.
+// selfSign makes the self-signature of a key version's OpenPGP certificate. It works before the version is active, because verifiers need
+// the certificate in advance. The node rebuilds the message from its own record of the version and compares the two, so the caller can
+// choose only the user ID. The caller still sends the whole message, because an approval is bound to its digest.
 func (cr *Crypto) selfSign(ctx context.Context, c policy.Principal, name fsm.KeyName, n fsm.Version, in hsm.SignInput) (Output, error) {
 	if in.Prehashed {
 		return Output{}, fmt.Errorf("%w: the scheme %s takes a message, and not a digest", control.ErrInvalid, pgpcert.Scheme)

@@ -8,10 +8,12 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 )
 
-// beforeRaise prepares the cluster for a feature level. It can be repeated, and the level is not raised if it fails.
+// beforeRaise prepares the cluster for a raise of its feature level. It is safe to repeat. If it fails, the level is not raised.
 //
-// Below fsm.KeptLevel, a sign-off replaces the record of an earlier withdrawal, so only the lifecycle log shows that the version was
-// needed. Apply cannot read that log. This node therefore withdraws such sign-offs, and the raise then keeps their versions.
+// Only the raise to fsm.KeptLevel needs preparation. A sign-off states that a key version is no longer needed, and is withdrawn if the
+// version is then used. Below that level, a second sign-off erases the withdrawal from the state, so only the lifecycle log still shows
+// that the version was needed. Apply cannot read that log. This node therefore finds such sign-offs and withdraws them, and the raise then
+// marks their versions as kept.
 func (v *Vault) beforeRaise(ctx context.Context, level uint32) error {
 	s, err := v.Control.Current(ctx)
 	if err != nil || level != fsm.KeptLevel || s.FeatureLevel() != level-1 {
@@ -34,7 +36,7 @@ func (v *Vault) beforeRaise(ctx context.Context, level uint32) error {
 		}
 	}
 	for _, withdrawal := range withdrawals {
-		// CodeState means that something else has withdrawn it meanwhile.
+		// CodeState is not a failure here: it means that the sign-off has already been withdrawn.
 		if r, err := v.Control.Report(ctx, withdrawal); err != nil && r.Code != fsm.CodeState {
 			return err
 		}

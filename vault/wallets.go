@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/wallet"
 )
 
-// CreateWallet makes a key that is a wallet. With wrapped material it imports the key as Import does, and otherwise it generates one.
+// CreateWallet creates a wallet's key. If w holds wrapped material, it imports the key as Import does. Otherwise it generates the key.
 func (ks *Keys) CreateWallet(
 	ctx context.Context, c policy.Principal, id fsm.RequestID, n NewKey, spec wallet.Spec, w Wrapped,
 ) (fsm.Result, error) {
@@ -23,7 +23,7 @@ func (ks *Keys) CreateWallet(
 	}
 	spec, algorithm, invalid := spec.Normal(imports)
 	n.Algorithm, n.Labels = algorithm, sorted(ks.plane.State().NormalLabels(n.Labels))
-	// The caller's rights are checked first, and all checks come before an import key is spent.
+	// A refusal for missing rights takes precedence over the other errors. All checks come before the import, which uses up the import key.
 	err := cmp.Or(ks.mayName(ctx, c, action, n), invalid, ks.checkChainLevel(spec.Chain))
 	if err != nil {
 		return fsm.Result{}, err
@@ -48,8 +48,9 @@ func (ks *Keys) CreateWallet(
 	return ks.plane.Write(ctx, c, id, []any{n, spec, w.ImportKey, sha256.Sum256(w.Bytes)}, cmd)
 }
 
-// checkChainLevel refuses a chain that needs a higher feature level, and names that level. fsm cannot name it, because fsm must
-// answer like the releases that do not know the chain. The level that any wallet needs is checked with the command.
+// checkChainLevel refuses a wallet for a blockchain that needs a higher feature level, with an error that names the level. The state
+// machine cannot give that error, because it must answer exactly as older releases do, and they do not know the blockchain. The minimum
+// level for wallets in general is checked later, with the command.
 func (ks *Keys) checkChainLevel(f fsm.Family) error {
 	if s := ks.plane.State(); !slices.Contains(fsm.Families(s.FeatureLevel()), f) {
 		return control.Refusal(s.Requires(f.Level(), "a wallet for "+string(f)))
