@@ -24,7 +24,8 @@ func encryptSettings(to age.Recipient, nodes map[fsm.NodeID]Settings) ([]byte, e
 	return out.Bytes(), err
 }
 
-// Settings returns the settings of the nodes that answered when the full backup was written. Backups of releases before 0.6 have none.
+// Settings returns the node settings that the backup holds. An increment returns the settings of its full backup. A node that did not
+// answer while the full backup was written is missing. Backups from releases before 0.6 hold no settings.
 func (c *Content) Settings() (nodes map[fsm.NodeID]Settings, _ error) {
 	if c.base != nil {
 		return c.base.Settings()
