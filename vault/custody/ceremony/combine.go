@@ -13,14 +13,16 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// Inconsistency reports that some threshold of a deal's shares does not recover its secret. It holds no secret.
+// Inconsistency reports that a secret was split into shares incorrectly: at least one set of shares is large enough to recover the secret,
+// but does not recover it. An Inconsistency holds nothing secret.
 type Inconsistency struct {
 	// Strays lists the numbers of the shares that do not fit the shares that recovered the secret. It is empty if the
 	// secret was not recovered, because right and wrong shares cannot be told apart then.
 	Strays []uint16 `json:"stray_shares"`
 }
 
-// Describe names the shares by number, and also by custodian if custodians, in the roster's order, is not nil.
+// Describe returns a message that lists the faulty shares by number. If custodians is not nil, it must be in the roster's order, and the
+// message also names each share's custodian.
 func (i Inconsistency) Describe(custodians []fsm.Custodian) string {
 	if len(i.Strays) == 0 {
 		return "a threshold of valid shares did not recover the master key"
@@ -36,11 +38,12 @@ func (i Inconsistency) Describe(custodians []fsm.Custodian) string {
 	return "the master key cannot be recovered with " + strings.Join(shares, ", ")
 }
 
-// Recover returns the secret if any threshold of the given shares leads to it, and checks the whole deal, including the shares
-// that were not given. Each given share is verified first, so that the error can name a bad share.
+// Recover rebuilds a secret from shares. It succeeds if any subset of threshold shares yields the secret. It then checks that all shares of
+// the deal fit together, including the shares that were not given. Each given share is first verified against the commitments, so that the
+// error can name a bad share.
 //
-// The caller must report an Inconsistency that is not nil. It comes either with the secret, or with
-// ErrInconsistent, in which case further shares may help.
+// If the returned Inconsistency is not nil, the caller must report it. The secret may have been recovered nevertheless. If it was not, the
+// error is ErrInconsistent, and further shares may help.
 func Recover(shares []Share, commitments [][]byte, threshold int) (Secret, *Inconsistency, error) {
 	deal, err := decodeDeal(commitments, threshold)
 	if err != nil {
@@ -58,7 +61,8 @@ func Recover(shares []Share, commitments [][]byte, threshold int) (Secret, *Inco
 	if len(verified) < threshold {
 		return nil, nil, fmt.Errorf("%w: %d of the %d needed", ErrTooFewShares, len(verified), threshold)
 	}
-	// A sound deal needs only one subset. With MaxCustodians, an inconsistent deal needs at most 12,870.
+	// Try each subset of threshold shares. If the shares are consistent, the first subset succeeds. Otherwise there are at most 12,870
+	// subsets to try, even with MaxCustodians shares.
 	for subset := range uint(1) << len(verified) {
 		if bits.OnesCount(subset) != threshold {
 			continue
@@ -78,7 +82,7 @@ func Recover(shares []Share, commitments [][]byte, threshold int) (Secret, *Inco
 		"its commitment; other custodians' shares may work, see: conclave help inconsistent-shares", ErrInconsistent, len(verified))
 }
 
-// Combine is Recover for a caller that needs a sound deal: any inconsistency is ErrInconsistent.
+// Combine recovers a secret as Recover does, but is stricter: it fails with ErrInconsistent if any share of the deal does not fit.
 func Combine(shares []Share, commitments [][]byte, threshold int) (Secret, error) {
 	secret, found, err := Recover(shares, commitments, threshold)
 	if err == nil && found != nil {
@@ -104,6 +108,6 @@ func interpolate(shares []secretsharing.Share, subset uint) polynomial.LagrangeP
 func valueAt(p polynomial.LagrangePolynomial, x uint16) []byte {
 	y := p.Evaluate(curve.NewScalar().SetUint64(uint64(x)))
 	defer y.SetUint64(0)
-	value, _ := y.MarshalBinary() // it only copies the scalar
+	value, _ := y.MarshalBinary() // MarshalBinary only copies the scalar, so it cannot fail
 	return value
 }

@@ -14,8 +14,9 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// A post-quantum deal commits by SHA-384: first to the secret, then to each share. A secret or share has 384 random bits, so it needs no
-// blinding value. A share's commitment is followed by the Ed25519 key that signs its drills.
+// A post-quantum deal publishes SHA-384 hashes as its commitments: first the hash of the secret, then the hash of each share. The hashes
+// need no blinding value, because a secret or a share has 384 random bits. Each share's hash is followed by an Ed25519 public key. That key
+// verifies drills, in which a custodian proves that they still have the share.
 
 // hashes holds the commitments of a post-quantum deal, and its threshold.
 type hashes struct {
@@ -23,7 +24,8 @@ type hashes struct {
 	threshold int
 }
 
-// IsPostQuantum reports whether commitments are hashes, and not Feldman's points.
+// IsPostQuantum reports whether the commitments belong to a post-quantum deal. Such commitments are hashes, whereas a classical deal has
+// Feldman commitments, which are curve points.
 func IsPostQuantum(commitments [][]byte) bool {
 	return len(commitments) > 0 && len(commitments[0]) == fsm.SecretCommitmentSize
 }
@@ -60,8 +62,9 @@ func (h hashes) commit(s Share) ([]byte, error) {
 	return append(hash, drill[ed25519.SeedSize:]...), nil
 }
 
-// drillKey derives the Ed25519 key that signs a share's drills. An attacker who can compute discrete logarithms
-// learns only this key's scalar, which is a hash of a hash of the share.
+// drillKey derives from a share the Ed25519 key with which its custodian proves, in a drill, that they still have the share. An
+// attacker who can compute discrete logarithms learns this key's scalar. That does not reveal the share, because the scalar is a
+// hash of a hash of the share.
 func (s Share) drillKey() (ed25519.PrivateKey, error) {
 	encoded := s.Encode()
 	defer clear(encoded)
@@ -113,8 +116,9 @@ func (h hashes) proves(proof, message []byte, number uint16) bool {
 	return h.hasShare(number) && VerifySignature(h.all[number][sha512.Size384:], message, proof) == nil
 }
 
-// DealPostQuantum is Deal with commitments that hide the secret from an attacker who can compute discrete
-// logarithms. Hashes do not show that the shares lie on one polynomial, so DealPostQuantum checks that itself.
+// DealPostQuantum splits a secret into shares as Deal does, but uses hashes as commitments. They hide the secret even from an attacker who
+// can compute discrete logarithms. Unlike Feldman commitments, hashes do not prove that the shares lie on one polynomial, so
+// DealPostQuantum checks this before it returns.
 func DealPostQuantum(secret []byte, threshold, n int) ([]Share, [][]byte, error) {
 	shares, _, err := Deal(secret, threshold, n) // Feldman's commitments are dropped
 	if err != nil {

@@ -19,19 +19,20 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-// This file derives the post-quantum keys of nodes and custodians. Each key derives from a symmetric seed, and
-// never from a curve's private key or from a key agreement, because a discrete logarithm would reveal both.
+// This file derives the post-quantum keys of nodes and custodians. Each key is derived from a symmetric seed. It must never be derived from
+// an elliptic-curve private key or from a key agreement, because an attacker who can compute discrete logarithms learns both.
 
-// hybridExchange is a node's exchange key together with its ML-KEM key. OpenAtNode opens only hybrid ciphertexts with it.
+// hybridExchange pairs a node's classical key-exchange key with its ML-KEM key. When OpenAtNode is given this pair, it accepts only
+// ciphertexts that were encrypted to both keys.
 type hybridExchange struct {
 	hsm.Redacted
 	ecdh.KeyExchanger
 	mlkem crypto.Decapsulator
 }
 
-// Exchange returns the key with which a node decrypts what is sent to it for a classical or a post-quantum master
-// key. In the post-quantum case, the token first generates its seed if it has none, and the ML-KEM key is in host
-// memory while it is used. The P-256 key stays in the token.
+// Exchange returns the private key with which a node decrypts the secrets that are sent to it. postQuantum says whether the master key is
+// post-quantum. If so, the result combines the node's P-256 key with an ML-KEM key. The ML-KEM key is derived from a seed, which the token
+// generates on first use, and is in host memory while it is used. The P-256 key always stays in the token.
 func Exchange(t hsm.Token, postQuantum bool) (ecdh.KeyExchanger, error) {
 	if !postQuantum {
 		return t.Exchange(), nil
@@ -61,7 +62,7 @@ func mlkemKey(t hsm.Token) (*mlkem.DecapsulationKey768, error) {
 	return mlkem.NewDecapsulationKey768(seed)
 }
 
-// HybridKeyOf returns the public ML-KEM key of the node that has the token, signed with its identity key.
+// HybridKeyOf returns a node's public ML-KEM key, signed with the node's identity key. t must be that node's token.
 func HybridKeyOf(t hsm.Token, self fsm.RosterNode) (h fsm.HybridKey, err error) {
 	key, err := mlkemKey(t)
 	if err != nil {
@@ -75,8 +76,9 @@ func HybridKeyOf(t hsm.Token, self fsm.RosterNode) (h fsm.HybridKey, err error) 
 	return h, nil
 }
 
-// NodeKey returns the key for SealToNode that fits a classical or a post-quantum master key. In the post-quantum
-// case it never falls back to the classical key, but fails with ErrSeal.
+// NodeKey returns the public key to pass to SealToNode when encrypting for node n. postQuantum says whether the master key is
+// post-quantum. If so, h must be an ML-KEM key that n has signed. Without such a key NodeKey fails with ErrSeal, and never falls
+// back to the classical key.
 func NodeKey(n fsm.RosterNode, h fsm.HybridKey, postQuantum bool) ([]byte, error) {
 	switch {
 	case !postQuantum:
@@ -87,8 +89,9 @@ func NodeKey(n fsm.RosterNode, h fsm.HybridKey, postQuantum bool) ([]byte, error
 	return slices.Concat(h.Key, n.ExchangeKey), nil
 }
 
-// hybridIdentity derives the custodian's post-quantum age key from their signing seed, so that identity files and papers hold nothing
-// new. A discrete logarithm reveals the signing key's scalar, which is a hash of that seed.
+// hybridIdentity derives the custodian's post-quantum age key from the seed of their signing key, so that identity files and their paper
+// copies need no additional secret. An attacker who can compute discrete logarithms does not learn the seed, but only the signing key's
+// scalar, which is a hash of the seed.
 func (i *Identity) hybridIdentity() (*age.HybridIdentity, error) {
 	signing := i.keys.sign.Seed()
 	defer clear(signing)
@@ -99,7 +102,8 @@ func (i *Identity) hybridIdentity() (*age.HybridIdentity, error) {
 	defer clear(seed)
 	text, err1 := bech32.EncodeFromBase256("age-secret-key-pq-", seed)
 	key, err2 := age.ParseHybridIdentity(strings.ToUpper(text))
-	if err1 != nil || err2 != nil { // the causes may quote the key
+	// The two errors are not wrapped, because their text may quote the private key.
+	if err1 != nil || err2 != nil {
 		return nil, fmt.Errorf("%w: the post-quantum key of %s cannot be derived", ErrIdentity, i.name)
 	}
 	return key, nil

@@ -11,8 +11,9 @@ import (
 // CodeSize is the size of an invitation's code, and of a ticket and a proof, in bytes.
 const CodeSize = sha256.Size
 
-// Offer carries a card from an invited custodian to the administrator, through nodes that neither of them trusts yet.
-// The nodes see only values derived from the invitation's code, so they cannot replace the card.
+// Offer carries an invited custodian's card (their name and public keys) to the administrator. It travels through nodes that neither person
+// trusts yet. The nodes cannot replace the card, because Proof authenticates it with the invitation's secret code, and they see only values
+// that are derived from that code.
 type Offer struct {
 	Ticket []byte `cbor:"ticket"`
 	Card   string `cbor:"card"`
@@ -30,16 +31,17 @@ func (v Invitation) derive(purpose, text string) []byte {
 	return mac.Sum(nil)
 }
 
-// Ticket identifies the invitation to the nodes.
+// Ticket returns the value by which the nodes identify the invitation. It does not reveal the invitation's code.
 func (v Invitation) Ticket() []byte { return v.derive("ticket", "") }
 
-// Offer answers the invitation with a card.
+// Offer builds an invited custodian's reply to the invitation: their card, authenticated with the invitation's code.
 func (v Invitation) Offer(c fsm.Custodian) Offer {
 	card := EncodePublic(c)
 	return Offer{Ticket: v.Ticket(), Card: card, Proof: v.derive("card", card)}
 }
 
-// CardOf returns the card of an offer that was made with this invitation. Otherwise the error is ErrIdentity.
+// CardOf verifies that an offer was made with this invitation, and returns the custodian's card from it. It fails with ErrIdentity if
+// the offer does not verify.
 func (v Invitation) CardOf(o Offer) (fsm.Custodian, error) {
 	if len(v.Code) == 0 || !hmac.Equal(o.Proof, v.derive("card", o.Card)) {
 		return fsm.Custodian{}, fmt.Errorf("%w: the card was not sent with the invitation of %s", ErrIdentity, v.Name)
