@@ -15,8 +15,8 @@ var ErrPlan = errors.New("not the plan of a recovery")
 
 const planType = "CONCLAVE RECOVERY PLAN"
 
-// Plan tells custodians what remains to be done after an epoch has begun. It is not signed and grants nothing: it
-// only supplies the arguments of their commands, and they still compare every key that they sign for.
+// Plan tells custodians how to finish the recovery of a lost cluster once its new epoch has begun. A plan is not signed and grants no
+// right. It only supplies the arguments for the custodians' commands, and they still compare every key that they sign for.
 type Plan struct {
 	// Contact says where the epoch's first node is.
 	Contact ceremony.Contact `cbor:"1,keyasint"`
@@ -24,13 +24,13 @@ type Plan struct {
 	Roster [32]byte `cbor:"2,keyasint"`
 	// Administrator is the certificate request (DER) of the person to appoint; empty if there is none.
 	Administrator []byte `cbor:"3,keyasint,omitempty"`
-	// Nodes are to be admitted to the roster once they have joined.
+	// Nodes names the new nodes that the custodians should admit to the roster once those nodes have joined.
 	Nodes []fsm.NodeID `cbor:"4,keyasint,omitempty"`
 	// KeyMaker says who generated the key in Administrator.
 	KeyMaker KeyMaker `cbor:"-"`
 }
 
-// Encode returns the file. It fails with ErrPlan.
+// Encode returns the plan as the text of a file. It fails with ErrPlan if the plan is invalid.
 func (p Plan) Encode() ([]byte, error) {
 	if err := p.check(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrPlan, err)
@@ -42,7 +42,7 @@ func (p Plan) Encode() ([]byte, error) {
 	return postscript{KeyMaker: p.KeyMaker}.appendTo(file)
 }
 
-// ParsePlan reads a file. It fails with ErrPlan.
+// ParsePlan parses the text of a plan file. It fails with ErrPlan if the text is not a valid plan.
 func ParsePlan(text []byte) (Plan, error) {
 	var p Plan
 	err := read(planType, text, &p)
@@ -69,7 +69,8 @@ func (p Plan) check() error {
 	return ValidNewNodes(p.Nodes)
 }
 
-// ValidNewNodes checks the names of the nodes that are to join an epoch's first node.
+// ValidNewNodes checks the names of the nodes that will join a recovered cluster. The names must be valid and distinct, and there must be
+// room for them beside the cluster's first node.
 func ValidNewNodes(nodes []fsm.NodeID) error {
 	if len(nodes) >= fsm.MaxNodes {
 		return fmt.Errorf("a cluster has at most %d nodes", fsm.MaxNodes)

@@ -17,8 +17,9 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
-// Release 0.3 refuses a request or plan with an unknown field or a second PEM block, but ignores other text. Fields that were added later
-// therefore go into a postscript after the block, so that custodians need not upgrade their program during an incident.
+// A postscript is a section of text after the PEM block of a recovery request or plan. It holds the fields that were added after
+// release 0.3. That release refuses an unknown field or a second PEM block, but ignores other text, so custodians need not upgrade
+// their program during an incident.
 const (
 	postscriptBegin = "[plan]"
 	postscriptEnd   = "[end]"
@@ -28,13 +29,16 @@ const (
 // KeyMaker says who generated the new administrator's key, and can therefore vouch for it. It is empty in a plan of release 0.3.
 type KeyMaker string
 
-// The makers of a key.
+// These are the people who may have generated the new administrator's key.
 const (
-	ByOperator KeyMaker = "operator"      // the guide generated it on the node's machine
-	ByOwner    KeyMaker = "administrator" // with conclave client-cert request
+	// ByOperator means that the operator's guided recovery generated the key on the node's machine.
+	ByOperator KeyMaker = "operator"
+	// ByOwner means that the new administrator generated the key, with conclave client-cert request.
+	ByOwner KeyMaker = "administrator"
 )
 
-// postscript holds a whole plan if it follows a request, and only KeyMaker if it follows a plan.
+// postscript holds the fields that are written after a file's PEM block. In a request file, it holds the whole recovery plan. In a plan
+// file, it holds only KeyMaker.
 type postscript struct {
 	KeyMaker      KeyMaker     `cbor:"1,keyasint,omitempty"`
 	Addresses     []string     `cbor:"2,keyasint,omitempty"`
@@ -56,7 +60,7 @@ func (p postscript) appendTo(file []byte) ([]byte, error) {
 
 var errPostscript = errors.New("its last part, from " + postscriptBegin + " to " + postscriptEnd + ", is damaged: ask for the file again")
 
-// readPostscript returns nil if the file has none.
+// readPostscript parses the postscript that follows a file's PEM block. It returns nil if the file has no postscript.
 func readPostscript(file []byte) (*postscript, error) {
 	_, rest, _ := bytes.Cut(undoMailFormatting(file), []byte("-----END"))
 	_, rest, found := bytes.Cut(rest, []byte(postscriptBegin))
@@ -85,8 +89,9 @@ func undoMailFormatting(file []byte) []byte {
 	return blankLine.ReplaceAll(text, []byte("\n"))
 }
 
-// WithPlan returns the request with a plan for the time after its epoch has begun. Answers do not depend on the plan, but the
-// verification words do. The plan has no CA certificate, because a backup reveals that only once it is open.
+// WithPlan attaches to the request a plan of what custodians should do once the new epoch has begun. The plan changes the request's
+// verification words, but not the custodians' answers. The plan lacks the cluster's CA certificate, because that certificate cannot be read
+// until the backup has been opened.
 func (r Request) WithPlan(p Plan) Request {
 	p.Contact = ceremony.Contact{ClusterID: r.Roster().ClusterID, Addresses: p.Contact.Addresses}
 	p.Roster = fsm.RosterHash(r.Begin.Roster)
@@ -102,11 +107,12 @@ func (r Request) checkPlan() error {
 		return errors.New("it starts no epoch, but has a plan for one")
 	}
 	p := *r.Plan
-	p.Contact.Authority = []byte{0} // see WithPlan
+	p.Contact.Authority = []byte{0} // a placeholder, because a request's plan has no CA certificate: see WithPlan
 	if err := p.check(); err != nil || len(p.Administrator) == 0 {
 		return err
 	}
-	if err := fsm.ValidPersonName(p.administratorName()); err != nil { // custodians read it
+	// The name is shown to custodians, so it must be valid.
+	if err := fsm.ValidPersonName(p.administratorName()); err != nil {
 		return fmt.Errorf("the administrator in its plan: %w", err)
 	}
 	return nil

@@ -2,16 +2,16 @@ package epoch
 
 import "strings"
 
-// waiver is the prefix of the reason of a request to open a backup whose records do not match their manifest's
-// digest. It is part of the reason rather than a separate field, because every release shows the reason to
-// custodians, has them sign it, and records it in the lifecycle log.
+// waiver marks a request to open a backup even though its records do not match the digest in its manifest. The mark is a prefix of the
+// request's reason. It is not a separate field, because every release already shows the reason to custodians, has them sign it, and
+// records it in the lifecycle log.
 const waiver = "digest waived, any record may be wrong: "
 
-// WaiverWarning is what custodians and operators must know of such a request.
+// WaiverWarning is the warning for custodians and operators when a request skips the check of a backup's digest.
 const WaiverWarning = "the backup's digest is not compared, so any record in it may be wrong: a key, a grant or a wallet's rules. " +
 	"Prefer another node's backup"
 
-// WithWaiver returns the reason for a request that waives the digest.
+// WithWaiver adds a prefix to a request's reason, which marks the request as skipping the check of the backup's digest.
 func WithWaiver(reason string) string { return waiver + reason }
 
 // WaivesDigest reports whether the request restores or rehearses a backup without comparing its digest.

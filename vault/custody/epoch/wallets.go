@@ -8,7 +8,7 @@ import (
 	"github.com/conclave-vault/conclave/internal/quote"
 )
 
-// maxWallets keeps the list short enough for custodians to read.
+// maxWallets is the most wallets that one request may name. It keeps the list short enough for custodians to read.
 const maxWallets = 64
 
 func (r Request) checkWallets() error {
@@ -16,7 +16,8 @@ func (r Request) checkWallets() error {
 		return fmt.Errorf("it names more than %d wallets, or asks for wallets and for a new epoch", maxWallets)
 	}
 	for _, name := range r.Wallets {
-		if err := fsm.ValidKeyName(string(name)); err != nil { // custodians read it
+		// The name is shown to custodians, so it must be valid.
+		if err := fsm.ValidKeyName(string(name)); err != nil {
 			return err
 		}
 	}

@@ -8,11 +8,12 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
-// Digest returns the hash that a request's verification words encode. It covers everything that a custodian is shown, signs or encrypts to,
-// and the plan. The signed message includes the next roster, and through it the node's keys and all earlier rosters.
+// Digest returns the hash from which a request's verification words are made. The hash covers the recovery plan, and everything that a
+// custodian is shown, signs or encrypts to. It covers the node's keys and all earlier rosters indirectly: the message that custodians sign
+// includes the next roster, which commits to them.
 func (r Request) Digest() fsm.Fingerprint {
 	known := r.Known()
-	// Every field is quoted or a number, so no two requests have the same text. Releases must agree on it.
+	// Every field is quoted or is a number, so two different requests never yield the same text. All releases must build the same text.
 	text := fmt.Appendf(nil, "conclave/v1/epoch/words %x %x %d %d %t %q",
 		fsm.EpochMessage(r.Begin), fsm.RosterHash(known[len(known)-1]), int64(r.Until), r.Generation, r.Rehearsal, r.Wallets)
 	if p := r.Plan; p != nil {
