@@ -14,17 +14,19 @@ import (
 
 const kindCards = "cards"
 
-// maxOffers bounds the offers for one ticket. Two are enough to show the administrator that an invitation was used twice.
+// maxOffers is how many offers a node keeps for one invitation. Two are enough to show the administrator that the
+// invitation was used twice.
 const maxOffers = 2
 
-// mailbox holds the cards of invited custodians until the administrator collects them. It is in memory only: both sides poll, so they
-// refill it after a restart.
+// mailbox holds the cards (names and public keys) that invited custodians have sent, until the administrator collects them. It is kept only
+// in memory. The custodians and the administrator both poll, so the mailbox fills again after a restart.
 type mailbox struct {
 	mu     sync.Mutex
 	offers map[string][]ceremony.Offer // by ticket
 }
 
-// collect makes the given tickets the only valid tickets, and returns their offers.
+// collect returns the offers that have arrived for the given invitation tickets. From now on the mailbox accepts only these tickets, and it
+// discards the offers for any other ticket.
 func (m *mailbox) collect(_ context.Context, tickets [][]byte) (all []ceremony.Offer, _ error) {
 	if err := checkTickets(tickets); err != nil {
 		return nil, err
@@ -58,8 +60,8 @@ func checkTickets(tickets [][]byte) error {
 	return nil
 }
 
-// CollectCards gives every node the valid tickets, and returns the offers of the nodes that answer.
-// The caller needs the right to open the first ceremony.
+// CollectCards fetches the cards that invited custodians have sent to any node, and skips nodes that do not answer. It also tells each node
+// which invitation tickets to accept from now on. The caller needs the right to open the cluster's first ceremony.
 func (k *Keeper) CollectCards(ctx context.Context, c policy.Principal, tickets [][]byte) ([]ceremony.Offer, uint64, error) {
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ActionOf(fsm.StartGenesis{}), fsm.Resource{})
 	if err != nil {
@@ -72,13 +74,15 @@ func (k *Keeper) CollectCards(ctx context.Context, c policy.Principal, tickets [
 		return nil, 0, fmt.Errorf("%w: collecting cards needs feature level 2; see: conclave help manual-setup", control.ErrInvalid)
 	}
 	answers := control.AskAll(ctx, k.plane, s, func(ctx context.Context, n fsm.Node) []ceremony.Offer {
-		offers, _ := control.Ask[[]ceremony.Offer](ctx, k.plane, n.ID, kindCards, tickets) // the next poll asks that node again
+		// An error is ignored, because the administrator's next poll asks this node again.
+		offers, _ := control.Ask[[]ceremony.Offer](ctx, k.plane, n.ID, kindCards, tickets)
 		return offers
 	})
 	return slices.Concat(answers...), s.Applied(), nil
 }
 
-// OfferResult says what became of a card. It is zero for a caller who has neither a valid ticket nor a custodian's key.
+// OfferResult tells an invited custodian what became of the card that they sent. A caller who has neither a valid ticket nor a
+// custodian's key gets the zero value.
 type OfferResult struct {
 	Accepted bool // the ticket is valid
 	Seated   bool // the caller's key is in the open ceremony, or in the current roster
@@ -86,8 +90,8 @@ type OfferResult struct {
 	Index    uint64
 }
 
-// OfferCard stores a card if its ticket is valid. key is the public key that the caller proved in the TLS
-// handshake, or zero. Anyone can call OfferCard, so it contacts no other node.
+// OfferCard stores an invited custodian's card if the offer has a valid ticket. key identifies the public key with which the caller
+// authenticated in the TLS handshake, and is zero if there was none. OfferCard contacts no other node, because anyone can call it.
 func (k *Keeper) OfferCard(ctx context.Context, key fsm.Fingerprint, o ceremony.Offer) (r OfferResult, _ error) {
 	policy.Note(ctx, fsm.ReadCeremonies)
 	if !o.WellFormed() {

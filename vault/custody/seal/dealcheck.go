@@ -20,8 +20,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
-// dealCheck combines shares for a node. It records an inconsistent deal in a file, because a node that restarts
-// without custodians cannot repeat the check.
+// dealCheck combines the custodians' shares on a node, and remembers if they turn out to be inconsistent with each other. It saves that
+// finding in a file, because a node that restarts without custodians gets no shares and cannot repeat the check.
 type dealCheck struct {
 	plane *control.Plane
 	file  string
@@ -32,7 +32,7 @@ type dealCheck struct {
 	found     atomic.Pointer[inconsistentDeal]
 }
 
-// inconsistentDeal is the content of dealCheck.file.
+// inconsistentDeal records that the master key's shares were found to be inconsistent. It is saved as JSON in dealCheck.file.
 type inconsistentDeal struct {
 	Commitments string `json:"commitments_sha256"`
 	Index       uint64 `json:"index"` // the last entry that the node had applied
@@ -58,7 +58,7 @@ func loadDealCheck(plane *control.Plane, file string) *dealCheck {
 	return c
 }
 
-// combine recovers the secret of m, which the caller wipes.
+// combine recovers the master secret of m from the shares, and records any inconsistency among them. The caller must wipe the secret.
 func (c *dealCheck) combine(shares map[fsm.CustodianName]ceremony.Share, m fsm.Master) (ceremony.Secret, error) {
 	secret, found, err := ceremony.Recover(slices.Collect(maps.Values(shares)), m.Commitments, int(m.Threshold))
 	if found != nil {
@@ -70,12 +70,13 @@ func (c *dealCheck) combine(shares map[fsm.CustodianName]ceremony.Share, m fsm.M
 	return secret, err
 }
 
-// record logs and saves a finding. It returns no error, because a full disk must not block an unseal.
+// record logs that the shares are inconsistent, and saves this finding to disk. It returns no error, because a full disk
+// must not block an unseal.
 func (c *dealCheck) record(found inconsistentDeal) {
 	c.recording.Lock()
 	defer c.recording.Unlock()
 	if known := c.found.Load(); known != nil && known.Commitments == found.Commitments && len(found.Strays) == 0 {
-		found = *known // the earlier finding may name the stray shares
+		found = *known // keep the earlier finding, because it may say which shares are faulty
 	}
 	c.found.Store(&found)
 	roster, _ := c.plane.State().Roster()
@@ -97,14 +98,16 @@ func (k *Keeper) SharesTrouble() string {
 	return ""
 }
 
-// isSuperseded reports whether new shares have been dealt. After a start, the state may still be older than the finding.
+// isSuperseded reports whether the inconsistent shares have since been replaced by new shares. It also compares log indexes, because a node
+// that has just started may still have a state from before the finding.
 func (c *dealCheck) isSuperseded(found *inconsistentDeal) bool {
 	s := c.plane.State()
 	m, _ := s.Master()
 	return s.Applied() >= found.Index && commitmentsHash(m) != found.Commitments
 }
 
-// dropSuperseded removes a finding about superseded shares in the background, so that the next start does not raise its alert again.
+// dropSuperseded deletes the saved finding of inconsistent shares once those shares have been replaced. Otherwise the next start would
+// raise the alert again. It works in the background.
 func (c *dealCheck) dropSuperseded() {
 	found := c.found.Load()
 	if found == nil || !c.isSuperseded(found) {

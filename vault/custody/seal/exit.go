@@ -14,15 +14,18 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 )
 
-// standIn is the answer of a node whose device works and that takes full part in the consensus. Any other node returns an error.
+// standIn is a node's reply to a peer that wants to exit because the peer's HSM has failed. A node sends this reply only if its own HSM
+// works and it takes full part in the consensus. Otherwise it returns an error.
 type standIn struct {
 	Node     fsm.NodeID `cbor:"node"`
 	Unsealed bool       `cbor:"unsealed,omitempty"`
-	KeepsKey bool       `cbor:"keeps_key,omitempty"` // the caller's restart key
+	// KeepsKey reports that this node holds the restart key of the peer that asked.
+	KeepsKey bool `cbor:"keeps_key,omitempty"`
 }
 
-// standIn answers a peer that wants to exit. It tests the device by signing with the identity key, as every new connection
-// does, because a device that is shared with the caller may have hung too recently for this node to have noticed.
+// standIn tells a peer that wants to exit whether this node can carry on without it. It first tests this node's HSM by signing
+// with the identity key, as every new connection does. The two nodes may share an HSM, which may have hung too recently for
+// this node to have noticed.
 func (k *Keeper) standIn(_ context.Context, from fsm.NodeID, _ struct{}) (standIn, error) {
 	digest := sha256.Sum256([]byte("conclave/v1/stand-in"))
 	if _, err := k.cfg.Token.Identity().Sign(rand.Reader, digest[:], crypto.SHA256); err != nil {
@@ -34,15 +37,15 @@ func (k *Keeper) standIn(_ context.Context, from fsm.NodeID, _ struct{}) (standI
 	return standIn{Node: k.plane.Node, Unsealed: k.Unsealed(k.plane.State()) == nil, KeepsKey: slices.Contains(k.Keeps(), from)}, nil
 }
 
-// CheckMayExit returns nil if this node, whose device does not work, may end its process, and otherwise an error that
-// says why not. It does not use this node's device.
+// CheckMayExit decides whether this node may end its process after its HSM has failed. It returns nil if so, and otherwise an error that
+// says why not. It does not use this node's HSM.
 //
-// The node may never return, so the nodes whose devices work must be enough by themselves. Nodes that decide at
-// the same time therefore need no coordination: none of them counts on another.
+// The node may never come back, so the nodes with a working HSM must be able to run the cluster by themselves. Several failing nodes can
+// therefore decide at the same time without coordination, because no failing node counts on another.
 func (k *Keeper) CheckMayExit(ctx context.Context) error {
 	s, self := k.plane.State(), k.plane.Node
 	if len(s.Nodes()) == 1 && k.cfg.Mode == Persistent {
-		return nil // no other node needs its vote, and its token unseals it
+		return nil // no other node needs this node's vote, and it can unseal from its own token
 	}
 	if len(s.Nodes()) == 1 {
 		return errors.New("it is the only node, so no other could unseal it")
@@ -65,7 +68,8 @@ func (k *Keeper) CheckMayExit(ctx context.Context) error {
 		return fmt.Errorf("that could cost the quorum: %d of %d voters answer with a working HSM (not %s)",
 			left, len(voters), strings.Join(missing, ", "))
 	}
-	// Restart keys are only in memory. While this process runs, they unseal their nodes when the devices return.
+	// Restart keys are held only in memory, so an exit loses the keys that this process holds. As long as it runs, those keys can unseal
+	// their nodes once the HSMs work again.
 	_, own := k.restarts.own()
 	if (own != nil || len(k.Keeps()) > 0) && !slices.ContainsFunc(others, func(o standIn) bool { return o.Unsealed }) {
 		return errors.New("that would seal the cluster: no other node is unsealed")

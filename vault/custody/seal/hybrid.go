@@ -14,7 +14,8 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// isPostQuantum reports whether the current master key is post-quantum. Its shares and restart keys are then encrypted in that form too.
+// isPostQuantum reports whether the current master key is post-quantum. If so, its shares and the restart keys also
+// use post-quantum encryption.
 func isPostQuantum(s *fsm.State) bool {
 	m, _ := s.Master()
 	return m.PostQuantum()
@@ -29,7 +30,8 @@ func (k *Keeper) openRestartKey(s *fsm.State, sealed []byte) (ceremony.RestartKe
 	return ceremony.OpenRestartKey(exchange, s.ClusterID(), k.plane.Node, sealed)
 }
 
-// exchangeOf is ceremony.Exchange, but it describes a failure with a fixed reason that is safe to log.
+// exchangeOf returns the node's decryption key, as ceremony.Exchange does. On failure it returns a fixed text instead of the error, so that
+// the reason is safe to log.
 func exchangeOf(t hsm.Token, postQuantum bool) (_ ecdh.KeyExchanger, reason string) {
 	key, err := ceremony.Exchange(t, postQuantum)
 	if err != nil {
@@ -57,7 +59,8 @@ func (k *Keeper) lacksHybridKey(s *fsm.State) bool {
 
 // publishHybridKey proposes this node's ML-KEM key, and returns when the state has it.
 func (k *Keeper) publishHybridKey(ctx context.Context) error {
-	// A node that replays the log may have signed the record of a removed node with the same name. It then signs again.
+	// Sign again if the cached signature does not fit this node's current record. While replaying the log, this node may have signed the
+	// record of a removed node that had the same name.
 	s := k.plane.State()
 	self, _ := s.Node(k.plane.Node)
 	if signed := k.hybridKey.Load(); k.lacksHybridKey(s) && (signed == nil || !signed.SignedBy(self.RosterNode())) {
@@ -70,14 +73,15 @@ func (k *Keeper) publishHybridKey(ctx context.Context) error {
 	if !k.lacksHybridKey(k.plane.State()) {
 		return nil
 	}
-	if s, err := k.plane.Current(ctx); err != nil || !k.lacksHybridKey(s) { // a node that has just started may be behind
+	// Check again with a current state, because a node that has just started may be behind.
+	if s, err := k.plane.Current(ctx); err != nil || !k.lacksHybridKey(s) {
 		return err
 	}
 	return k.plane.Tell(ctx, fsm.PublishHybridKey{Node: k.plane.Node, Key: *k.hybridKey.Load()})
 }
 
-// Commit records a custodian's commitment. Below fsm.PostQuantumLevel it drops their post-quantum recipient, which
-// their program sends at every level.
+// Commit records a custodian's commitment to the entropy that they will contribute to a ceremony. The custodian's program always sends a
+// post-quantum age recipient too. Commit drops that recipient if the cluster is below fsm.PostQuantumLevel.
 func (k *Keeper) Commit(ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.CommitEntropy) (fsm.Ceremony, uint64, error) {
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ActionOf(cmd), fsm.Resource{})
 	switch {
@@ -85,7 +89,7 @@ func (k *Keeper) Commit(ctx context.Context, c policy.Principal, id fsm.RequestI
 		return fsm.Ceremony{}, 0, err
 	case s.FeatureLevel() < fsm.PostQuantumLevel:
 		cmd.Recipient, cmd.RecipientSignature = "", nil
-	case cmd.Recipient != "": // the state machine parses no keys
+	case cmd.Recipient != "": // checked here, because the state machine does not parse keys
 		if err := ceremony.CheckRecipient(cmd.Recipient); err != nil {
 			return fsm.Ceremony{}, 0, fmt.Errorf("%w: %w", control.ErrInvalid, err)
 		}
@@ -93,18 +97,20 @@ func (k *Keeper) Commit(ctx context.Context, c policy.Principal, id fsm.RequestI
 	return k.OrderCeremony(ctx, c, id, cmd)
 }
 
-// newcomersAwaitingShare lists the newcomers who lack a share in the published deal, and have sent their recipient since.
+// newcomersAwaitingShare lists the new custodians who can now be given a share. They got no share when the deal was published, and have
+// since sent the age recipient to which their share must be encrypted.
 func newcomersAwaitingShare(c fsm.Ceremony) []fsm.EntropyCommitment {
 	return slices.DeleteFunc(c.CustodiansWithoutShare(), func(e fsm.EntropyCommitment) bool { return e.Recipient == "" })
 }
 
-// dealLate publishes the share of the first newcomer that newcomersAwaitingShare lists.
+// dealLate encrypts and publishes a share for a new custodian who got none when the deal was published. It serves only the first custodian
+// that newcomersAwaitingShare lists.
 func (k *dealer) dealLate(ctx context.Context, c fsm.Ceremony, d *dealing) {
 	who := newcomersAwaitingShare(c)[0]
 	k.mu.Lock()
 	share, kept := d.late[who.Custodian]
 	sealed, err := sealShare(c, who.Custodian, who.Recipient, share)
-	kept = kept && k.dealing[c.ID] == d // otherwise it was wiped meanwhile
+	kept = kept && k.dealing[c.ID] == d // if the dealing has ended meanwhile, the share was wiped
 	k.mu.Unlock()
 	if err == nil && kept {
 		late := fsm.Deal{Transcript: c.Deal.Transcript, Shares: []fsm.SealedShare{sealed}}

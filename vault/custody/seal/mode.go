@@ -7,21 +7,21 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
-// Mode is the value of the setting seal. It says what a node needs in order to unseal after a restart.
+// Mode says what a node needs in order to unseal after a restart. It is the value of the node's "seal" setting.
 type Mode string
 
-// The modes.
+// These are the values of the "seal" setting.
 const (
-	Ceremony   Mode = "ceremony"   // custodians
-	Peers      Mode = "peers"      // another unsealed node, which has its restart key
-	Persistent Mode = "persistent" // its PIN: the token keeps the master
+	Ceremony   Mode = "ceremony"   // the node needs the custodians' shares
+	Peers      Mode = "peers"      // the node needs another unsealed node that holds its restart key
+	Persistent Mode = "persistent" // the node needs only its token's PIN, because the token keeps the master key
 )
 
 // Mode returns this process's mode, which never changes.
 func (k *Keeper) Mode() Mode { return k.cfg.Mode }
 
-// openSealed decrypts a share. A custodian who was shown a node's mode encrypts for that mode, so that the share
-// is useless after the setting has changed. The reason is empty if the share opens.
+// openSealed decrypts a share that a custodian has sent to this node. If the custodian was shown the node's seal mode, the ciphertext is
+// bound to that mode, and the share is refused once the setting has changed. reason explains a failure, and is empty on success.
 func openSealed(key ecdh.KeyExchanger, info ceremony.Info, sealed []byte, mode Mode) (_ []byte, reason string) {
 	for _, shown := range []Mode{mode, "", Ceremony, Peers, Persistent} { // "": the custodian's program was shown no mode
 		info.SealMode = string(shown)
