@@ -9,18 +9,21 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// Batch lets the uses of one request share their usage records and their deciding checks. Each use is still authorised and
-// charged before the HSM is called. But if the request's context has a Batch under BatchKey, the caller must keep back the
-// result of Use until Release has decided about it. The zero Batch is ready for use. A Batch is not safe for concurrent use.
+// Batch lets many key uses in one request share a usage record, and share the final permission check that follows the HSM call (the
+// deciding check). Each use is still authorised and charged before the HSM is called. If the request's context has a Batch under
+// BatchKey, the caller must not send out any result of Use until Release has allowed it. The zero Batch is ready for use. A Batch is
+// not safe for concurrent use.
 type Batch struct {
-	// Item is the caller's number for the uses that follow.
+	// Item is the number of the batch item that the caller is working on. The caller sets it before Use, and Release reports withheld
+	// results by these numbers.
 	Item int
 
 	groups []*group
 	found  map[groupKey]*group
 
-	// last is the group of the latest use, for as long as the next use may rely on that group's first check. key is
-	// the working copy of its key, which is opened when first needed.
+	// last and key speed up a run of identical uses. last is the group to which the previous use was added. While it is set, the next
+	// use may skip its permission check before the HSM call, and rely on the group's check. key is the opened key of that group, or nil
+	// until it is first needed.
 	last       *group
 	key        Key
 	releaseKey func()
@@ -28,10 +31,10 @@ type Batch struct {
 
 type batchKey struct{}
 
-// BatchKey is the key under which a request's context has its *Batch.
-var BatchKey any = batchKey{} // context keys have no type
+// BatchKey is the context key under which a request stores its *Batch.
+var BatchKey any = batchKey{} // a context key is declared as any
 
-// groupKey is what uses must have in common to be decided and recorded as one.
+// groupKey identifies a group of uses in a batch. Uses with the same groupKey share one final permission check and one usage record.
 type groupKey struct {
 	*decision
 	limit   *block
@@ -41,16 +44,16 @@ type groupKey struct {
 type group struct {
 	groupKey
 	guard *Guard
-	req   Request // with the bytes and the count of all its uses
+	req   Request // its byte count and use count are totals for the whole group
 	first verdict
 	used  error
 	items []span
 }
 
-// span is a run of items with one use each.
+// span is a range of consecutive item numbers. Each item in the range has one use in the group.
 type span struct{ first, count int }
 
-// add counts a use of an item into the group.
+// add adds one use, made for the given batch item, to the group's totals.
 func (in *group) add(item int, bytes uint64) {
 	in.req.Bytes += bytes
 	in.req.count++
@@ -64,8 +67,8 @@ func (in *group) add(item int, bytes uint64) {
 // errDecideSeparately means that a conditional grant now applies, so a decision about one use says nothing about the other uses.
 var errDecideSeparately = errors.New("the uses of the batch must be decided one by one")
 
-// hold keeps a use for Batch.Release, and reports whether it did. It does not if the request has no Batch, or if
-// the use cannot share a decision and a record with other uses.
+// hold adds a use to the request's Batch, which postpones its final check and its usage record until Batch.Release. It returns false if the
+// request has no Batch, or if this use needs a check and a record of its own.
 func (g *Guard) hold(ctx context.Context, req *Request, first verdict, c charge, used error) bool {
 	b, _ := ctx.Value(BatchKey).(*Batch)
 	if b == nil || !first.remembered || first.sel.approval || first.sel.exception || !g.cfg.Uses.Counts() {
@@ -92,8 +95,9 @@ func (g *Guard) hold(ctx context.Context, req *Request, first verdict, c charge,
 	return true
 }
 
-// repeat is a fast path of Use for a request that asks the same question of the same state as the batch's last
-// use. It skips the first check and the cache. If done is false, nothing has been charged and there is no result.
+// repeat is the fast path of Use within a batch. It applies if the request needs the same permission as the previous use, and the state has
+// not changed since. It then skips the permission check before the HSM call, and the lookup in the key cache. If done is false, nothing has
+// been charged and there is no result.
 func (g *Guard) repeat(ctx context.Context, b *Batch, req *Request, use func(context.Context, Key, Selected) error) (done bool, _ error) {
 	first := b.last.first
 	if first.state != g.cfg.State() || !first.answers(req.question()) || first.accounts.forgotten() || first.forwarded() {
@@ -131,11 +135,13 @@ func (g *Guard) repeat(ctx context.Context, b *Batch, req *Request, use func(con
 	}
 	again := *req
 	again.Version = first.sel.Version.Version
-	g.hold(ctx, &again, first, c, used) // declines only an error that reveals nothing about the key
+	// hold can decline here only if the use failed with an error that reveals nothing about the key, so its result is ignored.
+	g.hold(ctx, &again, first, c, used)
 	return true, used
 }
 
-// Pause makes the next use pass its own first check. Call it regularly, so that a long batch stops when the lease has run out.
+// Pause ends the fast path, so that the next use is checked in full before the HSM call. Call it regularly, so that a long batch stops once
+// the node's lease has expired.
 func (b *Batch) Pause() {
 	if b.key != nil {
 		b.releaseKey()
@@ -143,14 +149,15 @@ func (b *Batch) Pause() {
 	b.last, b.key, b.releaseKey = nil, nil, nil
 }
 
-// Release records the uses that were held, and makes their deciding checks. It returns, in order, the items whose results must not leave
-// the node. Those items are recorded as withheld. Run each of them again without a Batch to learn why, or to get a result that may leave.
+// Release ends the batch: it writes the usage records, and makes the final permission checks. It returns the sorted numbers of the items
+// whose results must not leave the node, and records those items as withheld. Run each such item again without a Batch, either to learn why
+// it was refused or to get a result that may be sent.
 func (b *Batch) Release(ctx context.Context) (withheld []int) {
 	b.Pause()
 	groups := b.groups
 	*b = Batch{}
 	for _, in := range groups {
-		if in.req.count == 1 { // a single use has no count
+		if in.req.count == 1 { // the record of a single use leaves the count at zero
 			in.req.count = 0
 		}
 		if _, err := in.guard.release(ctx, in.req, in.first, charge{limit: in.limit}, in.used); err != nil {
@@ -165,8 +172,8 @@ func (b *Batch) Release(ctx context.Context) (withheld []int) {
 	return slices.Compact(withheld)
 }
 
-// checkStillCovered returns an error if a result must be withheld because the deciding check has conditions or approvals
-// that the result was not made under.
+// checkStillCovered returns an error if a result must be withheld because the rules changed during the HSM call. That is the case if the
+// final permission check, which returned sel, involves conditions or approvals that did not apply when the result was computed.
 func (r *Request) checkStillCovered(sel *Selected) error {
 	if r.count > 1 && sel.conditional {
 		return errDecideSeparately

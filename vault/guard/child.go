@@ -8,14 +8,15 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 )
 
-// SignVerified signs with a key that Use has lent, and verifies the signature with the catalog's public key. If
+// SignVerified signs with the key that Use passed to its callback, and then verifies the signature with the public key in the catalog. If
 // the signature does not verify, the error is an hsm.ErrIntegrity.
 func SignVerified(ctx context.Context, k Key, sel Selected, in hsm.SignInput) ([]byte, error) {
 	return SignForWallet(ctx, k, sel, hsm.WalletInput{Plain: in})
 }
 
-// SignForWallet is SignVerified for a wallet, whose signer may be a child of the key. A wrong signature could reveal the key, and
-// would spend the wallet's limits on a transaction that the chain refuses.
+// SignForWallet signs for a wallet and verifies the signature, as SignVerified does. The signing key may be a child key derived from k. The
+// verification matters because a faulty signature could reveal the key. It would also use up the wallet's spending limits on a transaction
+// that the blockchain refuses.
 func SignForWallet(ctx context.Context, k Key, sel Selected, in hsm.WalletInput) ([]byte, error) {
 	signature, err := signUnverified(ctx, k, in)
 	if err != nil {

@@ -2,5 +2,5 @@ package guard
 
 import "github.com/conclave-vault/conclave/hsm/keyuse"
 
-// Deriver is the additional interface that a Key from Use implements on a token that derives keys.
+// Deriver is an optional interface of the Key that Use provides. The Key implements it if the node's token can derive keys.
 type Deriver = keyuse.Deriver

@@ -15,11 +15,13 @@ import (
 )
 
 const (
-	// maxDamaged bounds the versions that a node remembers as damaged. The alert names only a few.
+	// maxDamaged is the most key versions that a node remembers as damaged. The alert about them names only a few anyway.
 	maxDamaged = 1000
-	// faultReportPeriod is how long a failed check is reported. Clients move to another node, so the failure would otherwise go unnoticed.
+	// faultReportPeriod is how long a node keeps reporting a failed integrity check. Clients just move to another node after such a
+	// failure, so it would otherwise go unnoticed.
 	faultReportPeriod = 24 * time.Hour
-	// faultsLoggedEvery keeps a damaged master, which fails most calls, from filling the log.
+	// faultsLoggedEvery is the shortest interval between log messages about failed integrity checks. A damaged master key makes most calls
+	// fail, and would otherwise fill the log.
 	faultsLoggedEvery = time.Second
 
 	helpFault, helpDamaged = "conclave help integrity-failed", "conclave help key-damaged"
@@ -28,7 +30,7 @@ const (
 // integrity holds what this process's integrity checks have found. It is only reported, and does not change what the node does.
 type integrity struct {
 	mu       sync.Mutex
-	damaged  map[id]bool // stored versions whose last opening failed
+	damaged  map[id]bool // stored versions that could not be unwrapped at the last attempt
 	fault    string      // the cause of the last hsm.ErrIntegrity, without the key's name
 	faultAt  time.Time
 	loggedAt time.Time
@@ -40,7 +42,8 @@ type DamagedVersion struct {
 	Version fsm.Version
 }
 
-// Damaged returns the versions that failed to open and are still needed, in order.
+// Damaged returns the key versions that this node could not unwrap, sorted by key and version. It forgets a version that has been rewrapped
+// or removed, or whose destruction has been scheduled.
 func (g *Guard) Damaged() []DamagedVersion {
 	s := g.cfg.State()
 	g.integrity.mu.Lock()
@@ -59,7 +62,7 @@ func (g *Guard) Damaged() []DamagedVersion {
 	return all
 }
 
-// find returns the records that i names in s. The version is nil if it is gone or has been rewrapped.
+// find looks up the key and the version that i identifies. It returns nil for both if the version is gone or has since been rewrapped.
 func (i id) find(s *fsm.State) (*fsm.Key, *fsm.KeyVersion) {
 	if k := s.KeyRecordByID(i.key); k != nil {
 		if v := k.VersionRecord(i.version); v != nil && v.Generation == i.generation {
@@ -69,7 +72,8 @@ func (i id) find(s *fsm.State) (*fsm.Key, *fsm.KeyVersion) {
 	return nil, nil
 }
 
-// Fault describes the last check that this node's token has failed within a day, or returns "". It names no key.
+// Fault describes the most recent integrity check that this node's token has failed. It returns "" if no check has failed in the last
+// day. The text names no key.
 func (g *Guard) Fault() string {
 	g.integrity.mu.Lock()
 	defer g.integrity.mu.Unlock()
@@ -95,7 +99,8 @@ func (g *Guard) noteFault(name fsm.KeyName, version fsm.Version, err error) {
 	}
 }
 
-// reportFault records an hsm.ErrIntegrity, and adds the key, the node and advice to it.
+// reportFault records a failed integrity check (hsm.ErrIntegrity). It returns the error with the names of the key and the node, and
+// with advice for the client.
 func (g *Guard) reportFault(sel Selected, err error) error {
 	g.noteFault(sel.Key.Name, sel.Version.Version, err)
 	return g.withNames(sel, err, "nothing was released, and another node may succeed; see: "+helpFault)
@@ -114,10 +119,14 @@ func (g *Guard) reportOpening(sel Selected, err error) error {
 		return g.reportFault(sel, err)
 	case errors.Is(err, hsm.ErrMaterial) && sel.Version.Imported:
 		return g.withNames(sel, err, "use a node with the kind of HSM that imported it")
-	case errors.Is(err, errRewrapped): // after imports, because a device may rewrap foreign material that it cannot use
+	// This case must follow the case for imported keys. An HSM may be able to rewrap imported material that it cannot use, and
+	// that is no integrity failure.
+	case errors.Is(err, errRewrapped):
 		return g.reportFault(sel, fmt.Errorf("%w: %w", hsm.ErrIntegrity, err))
 	case errors.Is(err, hsm.ErrWrappedKey):
-		_ = g.cfg.State().CheckKey(sel.Key.Name) // it notes damage in memory, so that the alerts say whether a restart helps
+		// CheckKey is called for its side effect: it notes whether the record is damaged in memory, so that the alerts can say
+		// whether a restart will help.
+		_ = g.cfg.State().CheckKey(sel.Key.Name)
 		if g.setDamaged(cacheID(sel), true) {
 			g.cfg.Logger.Error("a stored key is damaged", "key", sel.Key.Name, "version", sel.Version.Version, "err", err, "next", helpDamaged)
 		}
@@ -139,7 +148,8 @@ func (g *Guard) setDamaged(i id, damaged bool) (added bool) {
 	return added
 }
 
-// reportRewrap is reportOpening for a rotation, which also tries keys that are not stored yet.
+// reportRewrap records and explains a failure to rewrap a key during a rotation of the master key. If the key is stored in the catalog, it
+// calls reportOpening. A rotation also tries keys that are not stored yet, and those are never marked as damaged.
 func (g *Guard) reportRewrap(w hsm.WrappedKey, err error) error {
 	if err == nil {
 		return nil
@@ -154,14 +164,15 @@ func (g *Guard) reportRewrap(w hsm.WrappedKey, err error) error {
 	return err
 }
 
-// ProveNew calls wrap, which generates or imports a key in this node's token, and returns that key after checking that the token can open
-// it. Every new key passes here before it is stored. The check does not count as a use of the key: it is neither recorded nor charged.
+// ProveNew creates a key and checks that this node's token can unwrap it again. wrap must generate or import the key in that token. Every
+// new key goes through ProveNew before it is stored. The check does not count as a use of the key, so it is neither recorded nor charged.
 func (g *Guard) ProveNew(ctx context.Context, name fsm.KeyName, wrap func() (hsm.WrappedKey, error)) (hsm.WrappedKey, error) {
 	w, err := wrap()
 	if err == nil {
 		err = g.masters.with(ctx, w, func(k hsm.WrappedKey) error { return Opens(ctx, g.cfg.Keys, k) })
 	}
-	if errors.Is(err, hsm.ErrWrappedKey) { // no stored key is damaged, so the cause is only quoted
+	// ErrWrappedKey would mean that a stored key is damaged. This key is not stored yet, so quote the error instead of wrapping it.
+	if errors.Is(err, hsm.ErrWrappedKey) {
 		err = fmt.Errorf("%w: it cannot open the key that it has just wrapped (%s)", hsm.ErrIntegrity, err.Error())
 	}
 	if err != nil {
@@ -170,7 +181,8 @@ func (g *Guard) ProveNew(ctx context.Context, name fsm.KeyName, wrap func() (hsm
 	return w, nil
 }
 
-// reportNew is reportFault for a key that is not stored yet. It returns other errors as they are.
+// reportNew records a failed integrity check of a key that is not stored yet, and adds advice to the error. It returns
+// any other error unchanged.
 func (g *Guard) reportNew(name fsm.KeyName, err error) error {
 	if !errors.Is(err, hsm.ErrIntegrity) {
 		return err

@@ -9,18 +9,23 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// loan counts the first encryptions that a version makes on credit (fsm.GCMCredit). In a large catalog most versions never exceed that
-// credit, so they need neither an account nor a block. When an account is opened, it takes over the count and the loan is closed.
+// loan counts the first encryptions that this process makes with a key version. A process may make a few (fsm.GCMCredit) before it reserves
+// a block of the version's encryption limit from the cluster. In a large catalog most versions never exceed that credit, so a loan saves
+// them both the reservation and the memory of an account. If an account is opened later, it takes over the count, and the loan is closed.
 type loan struct {
-	owed         atomic.Int32 // encryptions that the cluster has not been told of, or loanClosed
-	before, idle int32        // what was owed at the last sweep, and for how many sweeps; under the ledger's lock
+	// owed is the number of encryptions that have not been reported to the cluster yet, or loanClosed.
+	owed atomic.Int32
+	// before is the value of owed at the last sweep, and idle is the number of sweeps for which that value has not changed. The
+	// ledger's lock guards both.
+	before, idle int32
 }
 
 const loanClosed = -1
 
 func (n *loan) closed() bool { return n.owed.Load() == loanClosed }
 
-// close closes the loan. It returns a block of credit in which the owed encryptions count as spent, or nil if nothing was owed.
+// close ends the loan, so that an account can take over its count. It returns a block in which the unreported encryptions are already
+// marked as spent, or nil if there are none.
 func (n *loan) close() *block {
 	owed := n.owed.Swap(loanClosed)
 	if owed <= 0 {
@@ -31,17 +36,18 @@ func (n *loan) close() *block {
 	return b
 }
 
-// closeIfRepaid reports whether the loan can be forgotten.
+// closeIfRepaid closes the loan if all its encryptions have been reported. It returns true if the loan is now closed, and can be forgotten.
 func (n *loan) closeIfRepaid() bool { return n.owed.CompareAndSwap(0, loanClosed) || n.closed() }
 
-// reduce takes back encryptions that were reported or did not happen. If the loan was closed meanwhile, its account counts too many,
-// which is the safe side.
+// reduce subtracts encryptions from the loan, because they have been reported to the cluster or did not happen. If the loan was closed
+// meanwhile, reduce does nothing. The account that took over then counts too many encryptions, which is safe.
 func (n *loan) reduce(by int32) {
 	for owed := n.owed.Load(); owed > 0 && !n.owed.CompareAndSwap(owed, max(owed-by, 0)); owed = n.owed.Load() {
 	}
 }
 
-// countIdleSweep counts a sweep, and reports whether the loan has been unused for long enough to be reported.
+// countIdleSweep is called at each sweep. It returns true once the loan has been unused for so many sweeps that its encryptions should
+// be reported to the cluster.
 func (n *loan) countIdleSweep() bool {
 	if owed := n.owed.Load(); owed != n.before || owed <= 0 {
 		n.before, n.idle = owed, 0
@@ -51,8 +57,8 @@ func (n *loan) countIdleSweep() bool {
 	return n.idle >= idleBoundSweeps
 }
 
-// borrow charges one encryption to its version's loan and returns nil. If that is not possible, it returns the
-// account that must be used from now on.
+// borrow tries to charge one encryption to the key version's loan, and returns nil if it succeeds. If the version has no credit left,
+// borrow returns the version's account, to which this and all later encryptions must be charged.
 func (g *Guard) borrow(v verdict) *account {
 	id, n := accountID{v.sel.Key.ID, v.sel.Version.Version}, &v.accounts.tally.loan
 	for owed := n.owed.Load(); owed != loanClosed && owed < creditUnreserved; owed = n.owed.Load() {
@@ -68,7 +74,7 @@ func (g *Guard) borrow(v verdict) *account {
 	return g.ledger.open(id)
 }
 
-// debt is what a loan owed when it was found to be due.
+// debt is a snapshot of a loan that is about to be reported to the cluster. It holds the number of encryptions to report.
 type debt struct {
 	id   accountID
 	loan *loan
@@ -82,7 +88,8 @@ func (l *ledger) debts(due func(*loan) bool) []debt {
 	})
 }
 
-// repay reports the loans that are due. They stay owed until the report is applied, so a node that is cut off gets no further credit.
+// repay reports to the cluster the encryptions of each loan for which due returns true. A loan is reduced only after the cluster has
+// applied the report, so a node that is cut off gets no further credit.
 func (g *Guard) repay(ctx context.Context, due func(*loan) bool, report func(context.Context, fsm.Command) error) error {
 	if err := g.ledger.repaying.take(ctx); err != nil {
 		return err

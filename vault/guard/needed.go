@@ -6,11 +6,12 @@ import (
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 )
 
-// This file collects what a node's calls say about a version being needed. See "Evidence that a version is needed" in
-// vault/DESIGN.md.
+// This file collects evidence that an old key version is still needed, from the calls that this node serves. See "Evidence that a version
+// is needed" in vault/DESIGN.md.
 
-// noteUse adds a successful use to its version's tally. chosen is the key record in which the call chose its version, and sel
-// is the selection of the deciding check. The next sweep reports a use that is evidence against the version being finished.
+// noteUse records a successful use of a key version in the version's tally. If the use shows that data still needs the version, the tally
+// is marked urgent, and the next sweep reports it to the cluster. chosen is the key's record at the time when the call chose its version.
+// sel is the key and version as the final permission check saw them.
 func (t *tally) noteUse(s *fsm.State, op fsm.Action, who fsm.Actor, chosen *fsm.Key, sel *Selected, at fsm.Time) {
 	k, v := sel.Key, sel.Version
 	newest := int(v.Version) == len(k.Versions)
@@ -18,7 +19,7 @@ func (t *tally) noteUse(s *fsm.State, op fsm.Action, who fsm.Actor, chosen *fsm.
 		t.note(int64(at))
 		return
 	}
-	// A use that follows a sign-off or a replacement is dated after that event, even if this node's clock is slow.
+	// If the version has been signed off or replaced, date this use after that event, even if this node's clock is slow.
 	stated := v.SignedOff() || (v.SignOff != nil && v.SignOff.WithdrawnFor == fsm.BecauseSearched)
 	if stated {
 		at = max(at, v.SignOff.At+1)
@@ -34,7 +35,8 @@ func (t *tally) noteUse(s *fsm.State, op fsm.Action, who fsm.Actor, chosen *fsm.
 		advance(&t.rewrapped, int64(at))
 	}
 	if v.Version == k.Primary && v.State == fsm.StateActive {
-		t.setCaller("") // its callers take turns, and naming each would allocate
+		// Record no caller for the primary version. Many callers alternate on it, and each change of the name would allocate memory.
+		t.setCaller("")
 	} else {
 		t.setCaller(who)
 		urgent = urgent || s.Schedule().ReadWouldKeep(k, v, at)
@@ -45,10 +47,12 @@ func (t *tally) noteUse(s *fsm.State, op fsm.Action, who fsm.Actor, chosen *fsm.
 	}
 }
 
-// isWrite reports whether an operation protects new data. An issuer's old versions sign revocation data, which does not count as new data.
+// isWrite reports whether an operation protects new data. No operation of a CA's key counts, because its old versions must
+// still sign revocation data.
 func isWrite(s *fsm.State, op fsm.Action, k *fsm.Key) bool { return s.Originates(op) && k.Issues == "" }
 
-// setCaller remembers the latest caller. It stores a copy, because a pointer into a decision would keep the key's record in memory.
+// setCaller remembers the version's latest caller. It stores a copy of the name, because a pointer into the cached decision would keep the
+// key's whole record in memory.
 func (t *tally) setCaller(who fsm.Actor) {
 	if t.caller() != who {
 		t.by.Store(new(who))
@@ -62,7 +66,8 @@ func (t *tally) caller() fsm.Actor {
 	return ""
 }
 
-// followsRewrap reports whether the tally has a write that would make the sign-off of a range skip the version again.
+// followsRewrap reports whether this node has seen a write with a replaced version, while the cluster believes that a rewrap has followed
+// the last such write. The cluster must hear of the new write, so that a sign-off of a range of versions skips this version again.
 func (t *tally) followsRewrap(s *fsm.State, id accountID) bool {
 	if t.wrote.Load() == 0 {
 		return false
@@ -71,8 +76,9 @@ func (t *tally) followsRewrap(s *fsm.State, id accountID) bool {
 	return reported.LastRewrap.After(reported.LateWrite)
 }
 
-// notePublic adds an operation with a public key to the ledger if it shows that the version is needed. An encryption does, because only the
-// private key opens its result. A verification does not, because it still works after the private key is destroyed.
+// notePublic records an operation with a version's public key in the ledger, if the operation shows that the version is still needed. An
+// encryption shows this, because only the private key can decrypt the result. A verification does not, because it still works after the
+// private key is destroyed.
 func (g *Guard) notePublic(op fsm.Action, who fsm.Actor, sel Selected) {
 	if s := g.cfg.State(); s.FeatureLevel() >= fsm.FinishedLevel && s.Originates(op) {
 		g.ledger.of(s, op, sel).tally.noteUse(s, op, who, sel.Key, &sel, fsm.TimeOf(g.cfg.Uses.Now()))
@@ -86,8 +92,9 @@ func (l *ledger) remember(use usage.LastUse) {
 	l.recovered[id] = append(l.recovered[id], use)
 }
 
-// applyRecoveredUses adds the evidence of a version's uses from before a restart to its tally. It keeps those uses until the state
-// is as new as they are, because an older state may lack the version's replacement. The caller must hold l.mu.
+// applyRecoveredUses updates a version's tally with the uses that were read from the usage log after a restart. It keeps those uses
+// for another call until the state has caught up with them, because an older state may not yet show that the version was replaced.
+// The caller must hold l.mu.
 func (l *ledger) applyRecoveredUses(s *fsm.State, id accountID, t *tally) {
 	uses := l.recovered[id]
 	if len(uses) == 0 {
@@ -119,24 +126,26 @@ func (l *ledger) applyRecoveredUses(s *fsm.State, id accountID, t *tally) {
 		}
 	}
 	if fsm.TimeOf(latest.Time).After(reported.LastUsed) {
-		if t.caller() == "" { // otherwise this process has seen a later caller
+		if t.caller() == "" { // a caller that is already set was seen after the restart, and is more recent
 			t.setCaller(fsm.Actor(latest.Principal))
 		}
 		t.urgent.Store(true)
 	}
 }
 
-// unreportedLateWrite reports whether a write in the usage log came after its version's replacement, and the cluster does not know of it.
+// unreportedLateWrite reports whether a write in the usage log is a late write that the cluster does not know of yet. A write is late if it
+// used a key version after a newer version had replaced it.
 func unreportedLateWrite(s *fsm.State, k *fsm.Key, reported fsm.VersionUse, write usage.LastUse) bool {
 	n, at := fsm.Version(write.Of.Version), fsm.TimeOf(write.Time)
 	replaced := k.ReplacedAt(n)
 	if at.After(reported.LastUsed) {
-		// If the clock was slow, the log index decides. Unless the next version is still waiting to be activated, it had
-		// replaced version n by the index of its last change.
+		// The node's clock may have been slow, so compare log indexes too. If the next version has been activated, it had replaced version
+		// n by the index of its last change at the latest.
 		next := k.VersionRecord(n + 1)
 		return at.After(replaced) || (!next.ActivatedAt.IsZero() && write.Index >= next.ChangedIndex)
 	}
-	// The cluster has heard of this use, or of a later one on another node. The log cannot tell a late write from a call that a
-	// rotation overtook, so without the margin every restart would report a busy writer's last call.
+	// The cluster has already heard of this use, or of a later use on another node. A call that was in progress during a
+	// rotation looks like a late write in the usage log. Allow a margin after the replacement, or every restart would report a
+	// busy writer's last call as late.
 	return at.After(max(k.VersionRecord(n).WrittenAt, replaced.Add(dependence.LedgerSkew), s.Ledger().WritesSince()))
 }

@@ -4,9 +4,9 @@ import "github.com/conclave-vault/conclave/fsm"
 
 // permit asks the state whether the version allows the use.
 //
-// NIST SP 800-57 Part 1 Rev. 5 §7.1 lets a key prove possession before its activation. Such a proof is decided as a signature by an
-// active version, so a lockdown, a hold and the class's approvals apply. A pre-active version has no suspension of its own, so the
-// primary version must be able to sign too.
+// A proof of possession is a special case, because NIST SP 800-57 Part 1 Rev. 5 §7.1 allows it before a key's activation. It is judged as
+// if the version were already active, so a lockdown, a hold and the class's approvals still apply. A pre-active version cannot be suspended
+// by itself, so the key's primary version must also be allowed to sign.
 func (r *Request) permit(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion) fsm.Permission {
 	if !r.ProvesPossession || r.Op != fsm.OpSign || v.State != fsm.StatePreActive {
 		return s.Permit(r.Op, k, *v, r.Reason)

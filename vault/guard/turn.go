@@ -5,15 +5,16 @@ import (
 	"sync"
 )
 
-// turn is a lock whose waiters are served in order, and can give up. A channel does that, but takes as much memory as the rest
-// of an account, and there is an account for every key in use. So the channel is made only when the first waiter arrives.
+// turn is a lock that serves its waiters in order, and lets a waiter give up. A plain channel would do the same, but every key in
+// use has an account with such a lock, and a channel would double the account's memory. The channel is therefore created only when
+// someone first has to wait.
 type turn struct {
 	mu    sync.Mutex
-	held  bool          // used only while queue is nil
-	queue chan struct{} // full while the turn is held
+	held  bool          // whether the lock is held; used only while queue is nil
+	queue chan struct{} // contains one element while the lock is held
 }
 
-// try takes the turn if it is free.
+// try acquires the lock if it is free, and reports whether it did.
 func (t *turn) try() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -30,7 +31,7 @@ func (t *turn) try() bool {
 	}
 }
 
-// take waits for the turn. After an error the caller does not hold it.
+// take acquires the lock, and waits for it if necessary. If ctx ends first, take returns an error and the caller does not hold the lock.
 func (t *turn) take(ctx context.Context) error {
 	if t.try() {
 		return nil

@@ -10,9 +10,9 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-// EncryptUnborn encrypts with a key that was just generated and is not in the catalog yet, so that one log entry
-// can carry both the key and what it protects. Such a key has no state or rights to check. A key that is in the
-// catalog is refused, because this would bypass its checks.
+// EncryptUnborn encrypts with a key that was just generated and is not in the catalog yet. One log entry can then carry both the new key
+// and the ciphertext. Such a key has no lifecycle state or access rights to check. EncryptUnborn refuses a key that is already in the
+// catalog, because it would bypass that key's checks.
 func (g *Guard) EncryptUnborn(ctx context.Context, name fsm.KeyName, id fsm.KeyID, algorithm string, m fsm.Material,
 	plaintext, aad []byte,
 ) ([]byte, error) {
@@ -38,8 +38,8 @@ func (g *Guard) EncryptUnborn(ctx context.Context, name fsm.KeyName, id fsm.KeyI
 	return sealed, nil
 }
 
-// checkDecrypts verifies that a ciphertext decrypts to its plaintext, because it will be the only copy of a
-// client's key. A device does not check its own ciphertexts.
+// checkDecrypts verifies that a new ciphertext decrypts to its plaintext. The HSM does not check this itself, and the ciphertext will be
+// the only copy of a client's key.
 func checkDecrypts(ctx context.Context, key Key, sealed, plaintext, aad []byte) error {
 	decrypt := key.Decrypt
 	if len(sealed) == hsm.LongNonceSize+len(plaintext)+hsm.TagSize { // the device has chosen its own nonce

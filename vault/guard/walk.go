@@ -2,11 +2,13 @@ package guard
 
 import "sync"
 
-// walkStep is how many entries a walk visits at a time. That takes a few milliseconds, even if each needs a search of the state.
+// walkStep is how many map entries walk visits before it releases the lock. That many take a few milliseconds, even if each entry
+// needs a lookup in the state.
 const walkStep = 1024
 
-// walk calls pick for the entries of a map under the map's lock, and returns the results that pick selects. It releases the lock between
-// steps, because key operations wait for it and a million keys can be in use. An entry that is added meanwhile may be left out.
+// walk calls pick for each entry of a map while holding the map's lock, and collects the results for which pick returns true. It releases
+// the lock after every walkStep entries, because the map can have a million entries and key operations need the same lock. An entry that is
+// added during the walk may be missed.
 func walk[T, R any](lock sync.Locker, entries map[accountID]*T, pick func(accountID, *T) (R, bool)) []R {
 	var all, step []R
 	visited := 0
@@ -17,7 +19,7 @@ func walk[T, R any](lock sync.Locker, entries map[accountID]*T, pick func(accoun
 		}
 		if visited++; visited%walkStep == 0 {
 			lock.Unlock()
-			all, step = append(all, step...), step[:0] // growing a long slice is slow too
+			all, step = append(all, step...), step[:0] // done without the lock, because growing a long slice is slow
 			lock.Lock()
 		}
 	}

@@ -11,9 +11,9 @@ import (
 // ErrRulesChanged means that a wallet's rules have changed since they allowed the signature. The request must be decided again.
 var ErrRulesChanged = errors.New("the wallet's rules have changed: try again")
 
-// checkWalletRulesUnchanged withholds a wallet's signature if the wallet's rules have changed since they allowed it. A tightening thus
-// works like a revocation: after it is acknowledged, no signature leaves that only the old rules allowed, even if the signature was
-// committed before.
+// checkWalletRulesUnchanged returns an error if a wallet's rules have changed since they allowed this signature, which must then be
+// withheld. Tightening the rules thus works like a revocation. Once the change is acknowledged, no signature that only the old rules
+// allowed leaves the node, even if it was committed earlier.
 func (r Request) checkWalletRulesUnchanged(s *fsm.State) error {
 	if r.Rules == 0 {
 		return nil
@@ -24,7 +24,8 @@ func (r Request) checkWalletRulesUnchanged(s *fsm.State) error {
 	return nil
 }
 
-// RecordRefusal writes to the usage log a use that a wallet's rules refused before the guard was asked.
+// RecordRefusal writes a refused request to the usage log. It is for refusals by a wallet's rules, which are checked before the
+// request reaches the guard.
 func (g *Guard) RecordRefusal(ctx context.Context, req Request, why error) {
 	g.refused(ctx, req, walletRefusal{why})
 }
