@@ -9,22 +9,24 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// OwnFolder is where the KMIP objects of an identity go unless its grants name another path.
+// OwnFolder returns an identity's default folder for KMIP objects. It is used unless the identity's grants name another path.
 func OwnFolder(who fsm.Actor) fsm.Scope { return fsm.Scope("kmip/" + who.Name()) }
 
-// ClientActions returns the actions that define a KMIP client's folders: a grant of any of them makes its path such a folder.
+// ClientActions returns the actions that mark a path as a KMIP client's folder. If a client is granted any of them on a path, that
+// path is one of its folders.
 func ClientActions() []fsm.Action {
 	return []fsm.Action{fsm.OpFetch, fsm.OpObjectEncrypt, fsm.OpObjectDecrypt, fsm.ActionCreateObject}
 }
 
-// Folders lists the paths of RankedFolders in one list.
+// Folders returns the same paths as RankedFolders, in the same order, but as one flat list.
 func Folders(s *fsm.State, p Principal, actions ...fsm.Action) []fsm.Scope {
 	return slices.Concat(RankedFolders(s, p, actions...)...)
 }
 
-// RankedFolders lists the paths on which grants give a caller any of the actions, because KMIP requests name no folder. Folders of equal
-// rank share a list, and the caller's own folders come first. A caller whose rights name no path, such as an administrator, gets OwnFolder,
-// so the result is never empty. The caller may still be denied the actions there: ask Authorize.
+// RankedFolders returns the folders in which a caller's KMIP request should look, because such requests name no folder themselves. These
+// are the paths on which the caller is granted any of the actions. Folders of equal rank share a list, and the caller's own folders come
+// first. The result is never empty: a caller whose rights name no path, such as an administrator, gets OwnFolder. A listed folder may still
+// be subject to a deny, so call Authorize too.
 func RankedFolders(s *fsm.State, p Principal, actions ...fsm.Action) [][]fsm.Scope {
 	return groupFolders(clientOf(s, p).ranks(actions), folderRank.compare)
 }
@@ -43,14 +45,14 @@ func groupFolders(ranks map[fsm.Scope]folderRank, compare func(a, b folderRank) 
 	return ranked
 }
 
-// folderRank orders a client's folders, the lowest first. Any team's officer can grant a folder to any client, with any actions.
-// The first criterion is therefore the one that a later grant cannot improve on.
+// folderRank orders a KMIP client's folders, and the lowest rank comes first. Any team's officer can grant any client a folder, with any
+// actions. Seniority is therefore compared first, so that another officer's later grant cannot outrank the client's existing folders.
 type folderRank struct {
 	seniority uint64 // see kmipClient.seniority
 	use       folderUse
 }
 
-// folderUse orders the folders of equal seniority.
+// folderUse ranks folders of equal seniority, by whether the client may create objects there and whether the folder is its OwnFolder.
 type folderUse int
 
 const (
@@ -64,12 +66,13 @@ func (r folderRank) compare(other folderRank) int {
 	return cmp.Or(cmp.Compare(r.seniority, other.seniority), cmp.Compare(r.use, other.use))
 }
 
-// kmipClient has the grants of one caller.
+// kmipClient holds one caller's grants, from which its KMIP folders are ranked.
 type kmipClient struct {
 	role   fsm.Role
 	own    fsm.Scope
 	grants []*fsm.Grant
-	since  map[fsm.Actor]uint64 // by grantor: the index of their oldest grant of ClientActions
+	// since maps each grantor to the log index of their oldest grant that gives this client any of ClientActions.
+	since map[fsm.Actor]uint64
 }
 
 func clientOf(s *fsm.State, p Principal) kmipClient {
@@ -91,8 +94,8 @@ func (c kmipClient) gives(g *fsm.Grant, actions ...fsm.Action) bool {
 	return !g.Deny && slices.ContainsFunc(actions, func(a fsm.Action) bool { return g.Covers(a.Deed(), c.role) })
 }
 
-// seniority ranks a grant, lowest first. Grants on OwnFolder and grants by administrators come first. Other
-// grantors follow in the order of their oldest grant to this client.
+// seniority returns the rank of a grant, where a lower number is more senior. The most senior grants are those on OwnFolder and those made
+// by administrators. Any other grant is ranked by when its grantor first gave this client a grant.
 func (c kmipClient) seniority(g *fsm.Grant) uint64 {
 	switch {
 	case !c.gives(g, ClientActions()...):
@@ -117,8 +120,8 @@ func (c kmipClient) folderUseOf(g *fsm.Grant) folderUse {
 	}
 }
 
-// ranks gives each folder the rank of its best grant. A right without a path stands for OwnFolder, unless a grantor who is at
-// least as senior has named a folder.
+// ranks returns the folders in which the client is granted any of the actions, each with the rank of its best grant. A right that names no
+// path, such as a grant on a class, counts as a right on OwnFolder. It is ignored if an equally or more senior grant names a folder.
 func (c kmipClient) ranks(actions []fsm.Action) map[fsm.Scope]folderRank {
 	ranks := map[fsm.Scope]folderRank{}
 	withPath := uint64(math.MaxUint64)

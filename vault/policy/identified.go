@@ -6,10 +6,11 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// Identified caches the callers that Identify has accepted, until the next log entry. Use it only with the states
-// of one node. The zero value is ready for use, and safe for concurrent use.
+// Identified is a cache for the function Identify. It remembers which callers were accepted, and each result is valid until the next log
+// entry is applied. Use it only with the states of one node. The zero value is ready for use, and safe for concurrent use.
 type Identified struct {
-	slots [1 << 8]atomic.Pointer[identification] // by a byte of the credential's hash; a collision only costs a lookup
+	// slots is indexed by the first byte of the credential's hash. A collision only causes a cache miss.
+	slots [1 << 8]atomic.Pointer[identification]
 }
 
 type identification struct {

@@ -8,9 +8,10 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// ImportedObjects lists the KMIP objects that an imported identifier can refer to for a caller. Such an identifier is unique only within a
-// folder, so the result is the matching objects that the caller may see in the folders of the most senior grantor whose folders have any.
-// All of that grantor's folders count alike, because a client that was moved may mean the object in its former folder.
+// ImportedObjects finds the KMIP objects that a caller may mean by the identifier of an imported object. Such an identifier is unique only
+// within a folder. The caller's folders are searched one grantor at a time, the most senior first, and the search stops at the first
+// grantor whose folders have a match that the caller may see. All matches in that grantor's folders are returned, because a client that was
+// moved to a new folder may still mean the object in its former folder.
 func ImportedObjects(s *fsm.State, p Principal, identifier string) (found []*fsm.Key) {
 	if identifier == "" || strings.Contains(identifier, "/") {
 		return nil

@@ -9,9 +9,12 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
-// Renewer returns the principal in whose name a CA with a standing order is renewed, and the parent's chain, or an error that says what
-// prevents the renewal. Any valid credential of the owner counts, so the order outlives the credential with which it was given. The call
-// has no network address, so a grant for certain networks does not allow it, and a deny for any network forbids it.
+// Renewer checks whether a CA can be renewed automatically. The renewal acts in the name of the owner of the CA's standing
+// order, which is k.Renewal. Renewer returns that owner as a principal, together with the parent CA's chain, or an error that
+// says what prevents the renewal.
+//
+// Any valid credential of the owner is accepted, so the order outlives the credential with which it was given. An automatic renewal has no
+// network address. A grant that is limited to certain networks therefore does not allow it, and a deny for any network forbids it.
 func Renewer(s *fsm.State, k *fsm.Key, now fsm.Time) (Principal, fsm.Chain, error) {
 	chain, err := s.Issuers().RenewalParent(k, now)
 	if err == nil {
@@ -38,7 +41,8 @@ func Renewer(s *fsm.State, k *fsm.Key, now fsm.Time) (Principal, fsm.Chain, erro
 	return Principal{}, chain, fmt.Errorf("the order's owner, %s, may not %s", fsm.WhoOf(order.Owner), lacks)
 }
 
-// Successor returns the chain of the CA's waiting version, which already publishes its CRL and will take over automatically.
+// Successor returns the certificate chain of a CA's next version, if such a version is waiting to take over automatically. A waiting
+// version already publishes its CRL.
 func Successor(s *fsm.State, k *fsm.Key) (fsm.Chain, bool) {
 	signing, _ := s.Issuers().Signing(k.Name)
 	for _, c := range slices.Backward(s.Issuers().Of(k.Name).Chains) {
@@ -49,28 +53,30 @@ func Successor(s *fsm.State, k *fsm.Key) (fsm.Chain, bool) {
 	return fsm.Chain{}, false
 }
 
-// SwitchObstacle says what keeps a waiting version of a CA from taking over, and what helps. It returns "" if nothing does.
+// SwitchObstacle explains why a CA cannot switch to its waiting next version, and how to fix that. It returns "" if the switch can happen.
 func SwitchObstacle(s *fsm.State, k *fsm.Key, next fsm.Chain) string {
 	var lockout lockoutError
 	if errors.As(checkLockout(s, k.Name, next), &lockout) {
 		return fmt.Sprintf("version %d waits, because %v; %s", next.Version, lockout, lockout.advice())
 	}
 	signing, _ := s.Issuers().Signing(k.Name)
-	if byOrder := k.VersionRecord(next.Version).State == fsm.StatePreActive; byOrder && !next.SameRoot(signing) { // of release 0.6
+	// A waiting version that is pre-active comes from an automatic renewal. Release 0.6 could make such a renewal under another root.
+	if byOrder := k.VersionRecord(next.Version).State == fsm.StatePreActive; byOrder && !next.SameRoot(signing) {
 		return fmt.Sprintf("version %d waits, because it is under another root; when the relying parties trust that root: %s",
 			next.Version, suggest.Command("conclave key activate %s --version %d", k.Name, next.Version))
 	}
 	return ""
 }
 
-// Blocked describes a CA's next renewal or switch when it cannot happen automatically.
+// Blocked describes an automatic step of a CA that cannot happen: either its next renewal, or its switch to a new version.
 type Blocked struct {
-	At       fsm.Time // when it is due
-	Near     bool     // it needs attention now
-	Obstacle string   // with the command that helps
+	At       fsm.Time // when the step is due
+	Near     bool     // the step needs attention now
+	Obstacle string   // what prevents the step, and the command that fixes it
 }
 
-// BlockedStep returns what prevents the next step of a CA that renews itself, or that has a waiting version.
+// BlockedStep reports whether a CA's next automatic step is blocked, and why. That step is the switch to a waiting version if there is one,
+// and otherwise the next automatic renewal.
 func BlockedStep(s *fsm.State, k *fsm.Key, now fsm.Time) (b Blocked, is bool) {
 	if next, waits := Successor(s, k); waits {
 		b = Blocked{At: k.SwitchAt(next.Version), Near: true, Obstacle: SwitchObstacle(s, k, next)}
@@ -80,7 +86,7 @@ func BlockedStep(s *fsm.State, k *fsm.Key, now fsm.Time) (b Blocked, is bool) {
 	return b, b.Obstacle != ""
 }
 
-// RenewalObstacle is the obstacle of BlockedStep, or "".
+// RenewalObstacle explains why a CA's next automatic step is blocked (see BlockedStep). It returns "" if the step is not blocked.
 func RenewalObstacle(s *fsm.State, k *fsm.Key, now fsm.Time) string {
 	b, _ := BlockedStep(s, k, now)
 	return b.Obstacle

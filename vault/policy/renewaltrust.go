@@ -9,7 +9,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// publicKeys returns the hashes of the public keys in certificates, leaving out what cannot be read.
+// publicKeys returns the SHA-256 hash of each certificate's public key. It skips certificates that cannot be parsed.
 func publicKeys(certificates [][]byte) (all []fsm.Fingerprint) {
 	for _, der := range certificates {
 		if c, err := x509.ParseCertificate(der); err == nil {
@@ -19,7 +19,8 @@ func publicKeys(certificates [][]byte) (all []fsm.Fingerprint) {
 	return all
 }
 
-// lockedOutAuthorities returns the trust rules and providers that name a CA of the present chain, but no CA of the next chain.
+// lockedOutAuthorities returns the trust rules and identity providers that would stop trusting a CA if it switched from the present chain
+// to the next chain. Each of them trusts a certificate in the present chain, but none in the next chain.
 func lockedOutAuthorities(s *fsm.State, present, next fsm.Chain) (all []fsm.ForeignAuthority) {
 	rules := s.Foreign().Authorities()
 	if len(rules) == 0 {
@@ -37,7 +38,7 @@ func lockedOutAuthorities(s *fsm.State, present, next fsm.Chain) (all []fsm.Fore
 	return all
 }
 
-// lockoutError is the obstacle of a trust rule, or a provider, that would refuse what a CA's next version issues.
+// lockoutError reports that a trust rule or an identity provider would refuse the certificates that a CA's next version issues.
 type lockoutError struct{ rule fsm.ForeignAuthority }
 
 func (e lockoutError) Error() string {
@@ -47,7 +48,7 @@ func (e lockoutError) Error() string {
 	return "the trust rule " + e.rule.Name + " names an intermediate CA and not its root, so it would refuse the clients of the next version"
 }
 
-// advice returns the advice to change the rule before the CA changes, so that no login fails.
+// advice tells the operator to update the trust rule before the CA switches to its next version, so that no login fails.
 func (e lockoutError) advice() string {
 	return "add the root, or the next version's certificate, to its --ca file first; see: conclave help ca-logins"
 }
@@ -61,7 +62,8 @@ func checkLockout(s *fsm.State, name fsm.KeyName, next fsm.Chain) error {
 	return nil
 }
 
-// LockoutWarnings returns a warning for each rule that trusts only an earlier version of a CA, although a later version now issues.
+// LockoutWarnings warns about trust rules that have missed a CA's switch to a new version. It returns a warning for each rule that trusts
+// an earlier, unexpired version of the CA, but not the version that issues certificates now.
 func LockoutWarnings(s *fsm.State, k *fsm.Key, now fsm.Time) (warnings []string) {
 	signing, _ := s.Issuers().Signing(k.Name)
 	for _, earlier := range s.Issuers().Of(k.Name).Chains {
@@ -76,7 +78,8 @@ func LockoutWarnings(s *fsm.State, k *fsm.Key, now fsm.Time) (warnings []string)
 	return slices.Compact(warnings)
 }
 
-// RenewalsBlockedBy warns of the CAs whose next version a trust rule or a provider keeps from issuing.
+// RenewalsBlockedBy returns a warning for each CA that cannot switch to its next version, because the named trust rule or identity provider
+// would not trust that version.
 func RenewalsBlockedBy(s *fsm.State, rule string) (warnings []string) {
 	issuers := s.Issuers()
 	for _, one := range issuers.All() {

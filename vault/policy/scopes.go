@@ -6,7 +6,8 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// GrantedOn returns the scopes on which a grant may give p an action. Denies and conditions can still refuse it there.
+// GrantedOn returns the scopes on which p has a grant for the action. The action may still be refused there, by a deny rule
+// or by a grant's conditions.
 func GrantedOn(s *fsm.State, p Principal, a fsm.Action) (scopes []fsm.Scope) {
 	gives := func(g *fsm.Grant) bool { return !g.Deny && g.Covers(a.Deed(), p.ID.Role()) }
 	p.Asks(s, a.Deed(), fsm.Resource{}).his(s, func(byScope map[fsm.Scope][]*fsm.Grant) {

@@ -2,7 +2,8 @@ package policy
 
 import "github.com/conclave-vault/conclave/fsm"
 
-// rightFor returns the right that decides an action. It builds a Question only where DecidingRight needs one.
+// rightFor returns the right that a caller needs for an action. Usually that is the action's own right, so the Question for DecidingRight
+// is built only when it may matter.
 func rightFor(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) *fsm.Deed {
 	d := a.Deed()
 	if !d.Has(fsm.ByName) {
@@ -11,8 +12,9 @@ func rightFor(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) *fsm.Dee
 	return p.Asks(s, d, on).DecidingRight(s)
 }
 
-// DecidingRight returns the right that decides the question. A caller who may destroy a key may also sign it off, unless that is
-// denied. The state machine then asks for the approvals to destroy.
+// DecidingRight returns the right that must be checked to answer q. That is the requested right, with one exception. A caller who may
+// destroy a key may also sign off its versions, unless a deny rule forbids the sign-off. For such a caller the result is the right to
+// destroy, and the state machine then requires the approvals for a destruction.
 func (q Question) DecidingRight(s *fsm.State) *fsm.Deed {
 	if q.Deed.Action.Granted() != fsm.ActionSignOff {
 		return q.Deed
@@ -25,8 +27,8 @@ func (q Question) DecidingRight(s *fsm.State) *fsm.Deed {
 	return q.Deed
 }
 
-// SignOffGrant returns the id of a grant that gives the caller sign-off on a key, or "". It prefers a grant with
-// which no further approval is needed.
+// SignOffGrant returns the id of a grant that allows the caller to sign off a key's versions, or "" if there is none. If there are several,
+// it prefers a grant that needs no further approval.
 func SignOffGrant(s *fsm.State, p Principal, k *fsm.Key) string {
 	if k == nil {
 		return ""
@@ -43,8 +45,8 @@ func SignOffGrant(s *fsm.State, p Principal, k *fsm.Key) string {
 	return id
 }
 
-// ReliesOnSignOff reports whether the caller has a grant of sign-off on a key, and without it would lack the right
-// to destroy the key or would need approvals.
+// ReliesOnSignOff reports whether a caller depends on a sign-off grant to sign off a key's versions. That is so if they have such a grant,
+// and either may not destroy the key or would need approvals to destroy it.
 func ReliesOnSignOff(s *fsm.State, p Principal, k *fsm.Key) bool {
 	if SignOffGrant(s, p, k) == "" {
 		return false

@@ -6,23 +6,23 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// Trial describes one step of a search over the versions of a key.
+// Trial describes one attempt in a search that tries the versions of a key one after another.
 type Trial struct {
 	Op        fsm.Action
 	Algorithm string // empty if the step used no key
-	Bytes     int    // of the input, which every step processes again
+	Bytes     int    // the size of the input, which every attempt processes again
 }
 
-// Payer takes a trial from the caller's share of the node. It may wait, and it fails if the share is used up.
+// Payer charges a Trial to the caller's share of the node's capacity. PayForTrial may wait, and fails if that share is used up.
 type Payer interface {
 	PayForTrial(context.Context, Trial) error
 }
 
-// PayerKey is the key under which a call's context has its Payer.
+// PayerKey is the context key under which a call stores its Payer.
 type PayerKey struct{}
 
-// PayForTrial charges a step that did not end its search. A call pays for one step when it arrives, because only the search finds out
-// how many it needs. Work that the node does for itself has no Payer, and is free.
+// PayForTrial charges the caller for one failed attempt in a search over a key's versions. A call is charged for only one attempt when it
+// arrives, because the number of attempts is not known in advance. Work that the node does for itself has no Payer, and is free.
 func PayForTrial(ctx context.Context, t Trial) error {
 	if p, ok := ctx.Value(PayerKey{}).(Payer); ok {
 		return p.PayForTrial(ctx, t)

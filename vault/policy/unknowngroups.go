@@ -6,12 +6,13 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-// UnknownGroups is the Question.Groups of a session whose token lacked the groups claim. Every deny rule for a
-// group of the provider applies to such a session, and no grant for a group does. No group can have this name.
+// UnknownGroups is the value of Question.Groups for a user whose login token had no groups claim. Such a user could be in any
+// group. Every deny rule for a group of their identity provider therefore applies to them, and no grant for a group does. No real
+// group can have this name.
 const UnknownGroups Names = "\x00unknown"
 
-// GroupsIn returns the groups by which a caller is judged. It reads the session's record, because a Principal may have been
-// forwarded by a node of an earlier release.
+// GroupsIn returns the groups to use when authorising the caller, or UnknownGroups. It looks in the session's record to learn whether the
+// groups are unknown, because p may have been forwarded by a node whose older release does not say so.
 func (p Principal) GroupsIn(s *fsm.State) Names {
 	if p.Groups == "" && p.ByToken() && p.ID.Role() == fsm.RoleForeign {
 		if record := s.CertificateRecord(p.Serial); record != nil && record.Session().GroupsUnknown {
@@ -21,12 +22,13 @@ func (p Principal) GroupsIn(s *fsm.State) Names {
 	return p.Groups
 }
 
-// Presumed reports whether a rule applies to an identity only because its groups are unknown.
+// Presumed reports whether g is a deny rule for a group that applies to an identity only because the identity's groups are unknown.
 func Presumed(g *fsm.Grant, who fsm.Who, groups Names) bool {
 	return groups == UnknownGroups && g.Deny && g.Who.IsGroup() && g.Who.Authority() == who.Authority()
 }
 
-// WhyPresumed returns a clause to append to the mention of a rule, if Presumed holds for it. Otherwise it returns "".
+// WhyPresumed explains that a deny rule applies only because the caller's groups are unknown (see Presumed). The text is meant to follow
+// the rule's name in a message. It is empty for any other rule.
 func (q Question) WhyPresumed(g *fsm.Grant) string {
 	if !Presumed(g, fsm.WhoOf(q.ID), q.Groups) {
 		return ""
