@@ -16,10 +16,11 @@ import (
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 )
 
-// lookupKeys bounds the keys in one question to a node.
+// lookupKeys is the most keys that one request to a node's usage summary may ask about.
 const lookupKeys = 1000
 
-// UseRecord is what the nodes' usage summaries say about some keys.
+// UseRecord holds the recorded uses of a set of keys, merged from all nodes' usage summaries. Gaps lists the periods for
+// which uses may be missing.
 type UseRecord struct {
 	Gaps []UseGap
 
@@ -33,8 +34,8 @@ func (r UseRecord) Of(key fsm.KeyID, v fsm.Version) VersionUse {
 
 // VersionUse says who got results from a version. It does not count refusals, withheld results or inputs that did not verify.
 type VersionUse struct {
-	Callers  []Caller    // the latest first
-	Overflow usage.Tally // the uses by callers beyond usage.MaxLines
+	Callers  []Caller    // sorted by last use, most recent first
+	Overflow usage.Tally // uses whose callers are not named, because a summary had reached usage.MaxLines
 }
 
 // Last returns the time of the last use; zero if none is recorded.
@@ -46,24 +47,27 @@ func (v VersionUse) Last() time.Time {
 	return all.Last
 }
 
-// Caller counts one identity's uses of one operation, on all nodes and at all times.
+// Caller counts how often one identity has performed one operation with a key version, summed over all nodes and all time.
 type Caller struct {
 	Who    fsm.Actor
 	Action fsm.Action
-	From   netip.Addr // of the last use. Tang has no login, so there each address is a caller, and Who is a node
+	// From is the client's address at the last use. Tang clients do not log in, so for Tang each address counts as a separate caller, and
+	// Who names the node that served it.
+	From netip.Addr
 	usage.Tally
 }
 
-// UseGap is a time in which a node may have served uses that an answer lacks.
+// UseGap is a period for which the record of key uses is incomplete: a node may have served uses that are not reported.
 type UseGap struct {
-	Node fsm.NodeID // empty: any node
+	Node fsm.NodeID // empty if the gap may concern any node
 	usage.Gap
-	Err error // the detail of usage.GapUnreachable or usage.GapRemoved
+	Err error // gives details if the cause is usage.GapUnreachable or usage.GapRemoved
 
-	ledger ledgerEvidence // only in the gaps of one version
+	// ledger says since when the replicated ledger shows a version as idle. It is set only in VersionDependants.Gaps.
+	ledger ledgerEvidence
 }
 
-// Reason describes the gap for people. In the text, "it" refers to the node.
+// Reason explains in plain words why uses may be missing. The text calls the node "it", so show the node's name before it.
 func (g UseGap) Reason() string {
 	to := g.To.UTC().Format(time.RFC3339)
 	during := "before " + to
@@ -98,7 +102,8 @@ func (g UseGap) Reason() string {
 	return fmt.Sprintf("uses %s may be missing (%s)", during, g.Cause)
 }
 
-// asUnanswered converts the gap for an answer that can list only nodes. If a restore removed the node, the error names the restore.
+// asUnanswered converts a UseGap to an Unanswered, for replies that can report missing uses only as a node and an error. restored is the
+// time of the cluster's last restore. If the node was removed by that restore, the error says so.
 func (g UseGap) asUnanswered(restored fsm.Time) Unanswered {
 	if g.Cause == usage.GapRemoved && g.To.Equal(restored.Time()) {
 		return Unanswered{g.Node, errors.New("the cluster was restored or recovered: " + g.Reason())}
@@ -106,10 +111,11 @@ func (g UseGap) asUnanswered(restored fsm.Time) Unanswered {
 	return Unanswered{g.Node, errors.New(g.Reason())}
 }
 
-// Callers asks all nodes who has used the versions of the given keys. It leaves out the callers and gaps that ended before
-// since. It does not check anyone's rights. It never fails: a node that does not answer is reported as a gap.
+// Callers asks all nodes who has used the versions of the given keys. It leaves out callers whose last use was before the time since, and
+// gaps that ended before then. It does not check anyone's rights. It never fails: a node that does not answer is reported as a gap.
 func (u *Evidence) Callers(ctx context.Context, keys []fsm.KeyID, since time.Time) UseRecord {
-	var q usage.Lookup // no time limit, or a caller's count would lack its earlier nodes and addresses
+	// The lookup has no time limit. With one, a caller's total would miss their earlier uses on other nodes or from other addresses.
+	var q usage.Lookup
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(keys))) {
 		q.KeyIDs = append(q.KeyIDs, string(id))
 	}
@@ -178,23 +184,25 @@ var (
 	errEarlierForgotten = errors.New("the cluster no longer lists the nodes that left before it")
 )
 
-// nodeSummary is one node's answer to a lookup. If it has an Origin, the node has left, and a member has answered for it.
+// nodeSummary holds what one node's usage summary says about the requested keys. If Origin is set, that node has left the cluster, and the
+// data comes from a copy that a current member holds.
 type nodeSummary struct {
 	node fsm.Node
 	usage.Found
 	err error
 }
 
-// lookup queries the summaries of all members, and the summaries that former nodes handed over. It skips witnesses, which never use a key.
+// lookup queries the usage summaries of all current members, and the copies that they hold of removed nodes' summaries. It skips
+// witnesses, which never use a key.
 func (u *Evidence) lookup(ctx context.Context, s *fsm.State, q usage.Lookup) []nodeSummary {
 	members := control.AskAll(ctx, u.plane, s, func(_ context.Context, n fsm.Node) nodeSummary {
-		return u.lookupAt(ctx, n, q) // each part has its own timeout
+		return u.lookupAt(ctx, n, q) // use the outer ctx, because lookupMore sets a timeout for each request
 	})
 	members = slices.DeleteFunc(members, func(n nodeSummary) bool { return n.node.Witness })
 	return append(members, u.lookupFormer(ctx, s, members, q)...)
 }
 
-// lookupAt asks one member.
+// lookupAt queries a usage summary on one member, with as many requests as the keys in q need.
 func (u *Evidence) lookupAt(ctx context.Context, n fsm.Node, q usage.Lookup) nodeSummary {
 	sum := nodeSummary{node: n}
 	for more := !n.Witness; more; more = sum.err == nil && sum.Keys < len(q.KeyIDs) {
@@ -203,7 +211,7 @@ func (u *Evidence) lookupAt(ctx context.Context, n fsm.Node, q usage.Lookup) nod
 	return sum
 }
 
-// lookupMore adds a node's answer about the next keys.
+// lookupMore asks a node about the next batch of keys in q, and merges the reply into sum.
 func (u *Evidence) lookupMore(ctx context.Context, sum *nodeSummary, q usage.Lookup) error {
 	ctx, cancel := context.WithTimeout(ctx, u.plane.AskTimeout())
 	defer cancel()
@@ -215,7 +223,8 @@ func (u *Evidence) lookupMore(ctx context.Context, sum *nodeSummary, q usage.Loo
 	if a.Found == nil || a.Found.Origin != q.Origin {
 		return errNoSummary
 	}
-	for _, g := range sum.Gaps { // a gap that has closed meanwhile still concerns the earlier keys
+	// Keep the gaps from earlier replies. Even if such a gap has closed since, it still affects the keys in those replies.
+	for _, g := range sum.Gaps {
 		if !slices.ContainsFunc(a.Found.Gaps, func(now usage.Gap) bool { return now.Cause == g.Cause && !now.From.After(g.From) }) {
 			a.Found.Gaps = append(a.Found.Gaps, g)
 		}
@@ -225,7 +234,7 @@ func (u *Evidence) lookupMore(ctx context.Context, sum *nodeSummary, q usage.Loo
 	return nil
 }
 
-// gaps lists the periods after since that the nodes' answers do not cover.
+// gaps lists the periods for which the nodes' usage summaries may be missing uses. It leaves out periods that ended before the time since.
 func (u *Evidence) gaps(s *fsm.State, nodes []nodeSummary, since time.Time) (all []UseGap) {
 	until := func(node fsm.NodeID, cause usage.Cause, to fsm.Time) {
 		if !to.IsZero() && !to.Time().Before(since) {

@@ -11,23 +11,26 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// VersionDependants is what depends on one version of a key. Stored ciphertexts and offline verifiers cannot be seen.
+// VersionDependants describes who and what still depends on one version of a key. It cannot include stored ciphertexts or offline
+// verifiers, because the cluster does not see them.
 type VersionDependants struct {
 	Key     fsm.KeyName
 	Version fsm.Version
 	State   fsm.KeyState
 
-	VersionUse              // of all time, because a yearly job is a dependant too
+	// VersionUse covers the version's whole life, because even a job that runs once a year depends on the version.
+	VersionUse
 	Hidden        bool      // the names of callers and nodes were removed
 	LastUsed      time.Time // zero: no use is recorded
 	RecordedSince time.Time
 	Gaps          []UseGap
 	Earlier       []EarlierCaller
 	Remainder     Remainder
-	lastAsked     time.Time // by a caller who had the right and was refused
+	lastAsked     time.Time // when the version was last refused to a caller who had the right to use it
 
 	VersionFinish
-	Fate         fsm.Fate // its Kept names the caller, so it is for a reader only if Hidden is false
+	// Fate says when the version will be destroyed, or why not. Fate.Kept names a caller, so do not show it if Hidden is true.
+	Fate         fsm.Fate
 	Replaced     bool
 	LateWrite    fsm.Time // see fsm.KeyVersion.WrittenAt
 	UnmovedWrite fsm.Time // see fsm.Schedule.UnmovedWrite
@@ -37,21 +40,21 @@ type VersionDependants struct {
 	Copies       []fsm.Copy
 	Ends         []fsm.Loss
 	Obstacles    []dependence.Obstacle
-	Protected    bool // its destruction needs an override
+	Protected    bool // destroying the version needs an override
 }
 
-// VersionFinish is what has been stated about a version's data, and the evidence against it. It names no caller, so anyone who may
-// read the key may see it.
+// VersionFinish says whether a version has been declared no longer needed by any data, and whether later evidence contradicts that. It
+// names no caller, so anyone who may read the key may see it.
 type VersionFinish struct {
 	Finish    fsm.Finish
 	Finished  bool
 	SignOff   *fsm.SignOffRecord
-	KeptFor   fsm.FateCause // empty: it is not kept
+	KeptFor   fsm.FateCause // why the version is kept; empty if it is not
 	KeptAt    fsm.Time
 	Undecided bool
 }
 
-// FinishOf returns a version's VersionFinish at a time.
+// FinishOf returns whether a version counts as no longer needed at the time now, and what evidence contradicts that.
 func FinishOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, now fsm.Time) VersionFinish {
 	schedule := s.Schedule()
 	f := VersionFinish{Finish: schedule.Finish(k, v), SignOff: v.SignOff, Undecided: schedule.UndecidedEvidence(k, v) != nil}
@@ -63,7 +66,8 @@ func FinishOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, now fsm.Time) Version
 	return f
 }
 
-// Unexpired counts a version's unexpired certificates. Revoked certificates count too, because the version signs their revocation.
+// Unexpired counts the unexpired certificates that a CA's version has issued. Revoked certificates count too, because the version must
+// still sign their revocation status.
 type Unexpired struct {
 	Count uint64
 	Until fsm.Time
@@ -79,7 +83,7 @@ func unexpiredOf(s *fsm.State, name fsm.KeyName, now fsm.Time) map[fsm.Version]U
 	return all
 }
 
-// dependantsOf joins the replicated facts about a version with the nodes' record of its uses.
+// dependantsOf describes what depends on a version. It combines the replicated state with the uses that the nodes have recorded.
 func dependantsOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord) VersionDependants {
 	d := VersionDependants{
 		Key: k.Name, Version: v.Version, State: v.State, VersionUse: record.Of(k.ID, v.Version),
@@ -110,8 +114,9 @@ func dependantsOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord)
 	return d
 }
 
-// addRefusedCallers adds the refused callers whom the usage summaries lack. The records of misuse name the callers that were refused
-// during a waiting period. If the reader may not see the latest refused caller, that call is listed with only its time.
+// addRefusedCallers adds callers who tried to use the version and were refused, unless the usage summaries already list them. It takes them
+// from the misuse records, which name the callers that were refused during a version's waiting period. If the reader may not see who was
+// refused most recently, that call is listed with its time but no name.
 func (d *VersionDependants) addRefusedCallers(s *fsm.State, reader policy.Principal, k *fsm.Key) {
 	if d.lastAsked.IsZero() {
 		return
@@ -140,8 +145,8 @@ func (d *VersionDependants) addRefusedCallers(s *fsm.State, reader policy.Princi
 	slices.SortStableFunc(d.Callers, func(a, b Caller) int { return b.Last.Compare(a.Last) })
 }
 
-// obstacles lists the reasons against retiring a version that must have been idle since the given time. The zero
-// time means the version's whole life.
+// obstacles lists the reasons not to retire the version. To be retired, it must have been unused since the given time. If that time is
+// zero, it must never have been used.
 func (d *VersionDependants) obstacles(s *fsm.State, k *fsm.Key, since time.Time) (all []dependence.Obstacle) {
 	add := func(o dependence.Obstacle, applies bool) {
 		if applies {
@@ -158,7 +163,7 @@ func (d *VersionDependants) obstacles(s *fsm.State, k *fsm.Key, since time.Time)
 	add(d.HeldBy, d.HeldBy != "")
 	add(dependence.Certificates, d.Certificates.Count > 0)
 	add(dependence.CloudCopy, slices.ContainsFunc(d.Copies, func(c fsm.Copy) bool {
-		return c.Cloud != "" || c.Recipient == [32]byte{} // a copy whose place is not recorded may be in a cloud
+		return c.Cloud != "" || c.Recipient == [32]byte{} // a copy with no recorded recipient may be in a cloud too
 	}))
 	return all
 }

@@ -17,16 +17,16 @@ import (
 )
 
 const (
-	// maxDependantLines is the number of lines after which a page ends. A line is a version, a caller, a gap or a
-	// copy, and has at most about 1 KiB.
+	// maxDependantLines limits the size of a page of Dependants.List. Each version, caller, gap or copy counts as one line, and
+	// takes at most about 1 KiB.
 	maxDependantLines = 2000
-	// callersTimeout is how long a node may take to answer before it counts as a gap.
+	// callersTimeout is how long to wait for a node's usage summary. After that, the node's uses are reported as missing.
 	callersTimeout = 3 * time.Second
-	// withinKeyPrefix is the prefix of the token of a page that continues a key: from:VERSION:NAME.
+	// withinKeyPrefix begins a page token that resumes in the middle of one key's versions. Such a token has the form from:VERSION:NAME.
 	withinKeyPrefix = "from:"
 )
 
-// Dependants answers what depends on key versions. Every step that ends or narrows a key's use shows this answer.
+// Dependants reports who and what still depends on key versions. Its report is shown at every step that ends or restricts a key's use.
 type Dependants struct {
 	plane  *control.Plane
 	keys   Catalog
@@ -37,16 +37,21 @@ type Dependants struct {
 // DependantsQuery selects versions, either of one key or of the keys that a filter chooses.
 type DependantsQuery struct {
 	Name    fsm.KeyName
-	Version fsm.Version // 0: all that are not destroyed
-	Request string      // an open request about the key, which the caller may see
+	Version fsm.Version // 0 selects all versions that are not destroyed
+	Request string      // the id of an open approval request about the key; the caller must be allowed to see it
 	Filter  KeySelection
 
-	Old          bool          // only versions below the primary whose destruction is not scheduled
-	EndingWithin time.Duration // only versions with a loss of use within this time of now; 0: any
-	IdleFor      time.Duration // decides the obstacles; 0: since the version's creation
+	// Old selects only versions that are older than the primary version, and whose destruction is not scheduled.
+	Old bool
+	// EndingWithin selects only versions that lose a use, such as by deactivation, within this time before or after now.
+	// Zero turns this filter off.
+	EndingWithin time.Duration
+	// IdleFor is how long a version must have been unused before it may be retired. A more recent use is reported as an obstacle. Zero
+	// means the version's whole life.
+	IdleFor time.Duration
 
 	Token string
-	Size  int // in keys
+	Size  int // the page size, counted in keys
 }
 
 // DependantsPage is a page of versions. Next is empty on the last page.
@@ -69,7 +74,7 @@ func (q DependantsQuery) validate() error {
 	return err
 }
 
-// chosenVersion is a version that a query selects, with the dates that the answer shows.
+// chosenVersion is a version that a DependantsQuery has selected. ends lists the dates to report, on each of which the version loses a use.
 type chosenVersion struct {
 	*fsm.KeyVersion
 	ends []fsm.Loss
@@ -95,8 +100,8 @@ func (q DependantsQuery) versions(s *fsm.State, k *fsm.Key, from fsm.Version, no
 	return all
 }
 
-// List returns the dependants of the selected versions, for the keys that the caller may read. It names callers only as SeesCallers allows.
-// It never looks at a decoy's mark, so neither the answer nor what is done with it distinguishes a decoy from another key.
+// List reports what depends on the selected versions, for the keys that the caller may read. It names a version's callers only if
+// SeesCallers allows that. It never checks whether a key is a decoy, so neither its result nor any action based on it can reveal a decoy.
 func (ds *Dependants) List(ctx context.Context, c policy.Principal, q DependantsQuery) (DependantsPage, error) {
 	if err := q.validate(); err != nil {
 		return DependantsPage{}, err
@@ -149,7 +154,7 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 			}
 			d.addRefusedCallers(s, c, k)
 			for j, copied := range d.Copies {
-				if !may(fsm.ReadKey) { // an approver
+				if !may(fsm.ReadKey) { // an approver who may not read the key gets fewer details
 					d.Copies[j] = fsm.Copy{Version: copied.Version, Cloud: copied.Cloud, At: copied.At}
 				}
 			}
@@ -159,8 +164,8 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 	return page, nil
 }
 
-// callers is Evidence.Callers with a shorter deadline, so that if a node hangs, there is still time to answer with
-// what the other nodes know.
+// callers asks all nodes who has used the keys. It gives them a shorter deadline than ctx has, so that if one node hangs, there is still
+// time to reply with what the other nodes know.
 func (ds *Dependants) callers(ctx context.Context, ids []fsm.KeyID) UseRecord {
 	patience := callersTimeout
 	if deadline, bounded := ctx.Deadline(); bounded {
@@ -171,7 +176,8 @@ func (ds *Dependants) callers(ctx context.Context, ids []fsm.KeyID) UseRecord {
 	return ds.uses.Callers(ctx, ids, time.Time{})
 }
 
-// keysOf returns the keys of a page. A page that continues a key has only that key, from the returned version on.
+// keysOf returns the keys for one page of List. If the page token resumes in the middle of a key, the page has only that key, and keysOf
+// also returns the version at which to resume.
 func (ds *Dependants) keysOf(ctx context.Context, c policy.Principal, q DependantsQuery) (SelectedKeys, fsm.Version, error) {
 	rest, continues := strings.CutPrefix(q.Token, withinKeyPrefix)
 	if q.Name == "" && !continues {
@@ -202,7 +208,8 @@ func (ds *Dependants) keysOf(ctx context.Context, c policy.Principal, q Dependan
 	return page, from, err
 }
 
-// key reads a key for a caller who may read it, or who may see an open request that would end or narrow its use.
+// key returns the named key if the caller may read it. Approvers can instead name an approval request that they may see. That request must
+// be open, and must end or restrict the use of this key.
 func (ds *Dependants) key(ctx context.Context, c policy.Principal, name fsm.KeyName, request string) (fsm.Key, uint64, error) {
 	if request == "" {
 		return ds.plane.Key(ctx, c, name)

@@ -1,5 +1,5 @@
-// Package uses answers who has used a key, and what the record may lack. People rely on its answers before they destroy a
-// version or remove a grant, so the dangerous mistake is to report "unused" for a time that the record does not cover.
+// Package uses reports who has used a key, and which uses may have gone unrecorded. People rely on its answers before they destroy a
+// version or remove a grant. The dangerous mistake is therefore to report "unused" for a period that has no complete records.
 //
 // It neither records uses nor enforces a protection. vault/guard writes each use to its node's log (vault/audit/usage),
 // and fsm decides whether a version may be destroyed. This package never calls the HSM to use a vault key.

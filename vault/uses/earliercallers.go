@@ -9,21 +9,24 @@ import (
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 )
 
-// EarlierCaller is a caller who has used only earlier versions of a key, for an operation that gets the current version unless it names
-// another. Such a caller depends on the current version too: a quarterly job that signs will use a version that was created yesterday.
+// EarlierCaller is a caller who has not used a key's current version yet, but probably will. They have used an earlier version,
+// for an operation that picks the current version by default. For example, a job that signs once a quarter depends on a version
+// that was created yesterday.
 type EarlierCaller struct {
 	Caller
-	Version fsm.Version // the newest that it has used
+	Version fsm.Version // the newest version that this caller has used
 }
 
-// versionFromInput are the operations that need whichever version made their input.
+// versionFromInput lists the operations whose input determines the key version. A decryption, for example, needs the version
+// that made the ciphertext.
 var versionFromInput = []fsm.Action{
 	fsm.OpDecrypt, fsm.OpVerify, fsm.OpVerifyMAC, fsm.OpDecapsulate, fsm.OpTangRecover, fsm.OpOpenFactor, fsm.OpOpenCredential,
 	dependence.Asked,
 }
 
-// earlierCallers lists the earlier callers of a version that is or will be current. The callers of the newest
-// versions come first, and there are at most as many as a node keeps for one version.
+// earlierCallers lists the callers who are likely to use a version because they have used earlier versions (see EarlierCaller).
+// It returns nil unless the version is current or will become current. Callers of newer versions come first, and the list has
+// at most usage.MaxLines entries.
 func earlierCallers(s *fsm.State, k *fsm.Key, version fsm.Version, record UseRecord) (all []EarlierCaller) {
 	if issuing, _ := s.Issuers().Signing(k.Name); version < k.Primary && version != issuing.Version {
 		return nil

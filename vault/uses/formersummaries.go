@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 )
 
-// rememberedNodes is the number of former nodes that the state keeps.
+// rememberedNodes is how many removed nodes the replicated state remembers.
 const rememberedNodes = 64
 
 func originOf(n fsm.Node) usage.Origin {
@@ -27,7 +27,8 @@ func formerNodeOf(o usage.Origin) fsm.Node {
 	}
 }
 
-// lookupFormer queries one copy of each summary that the members have inherited from former nodes.
+// lookupFormer queries the usage summaries of removed nodes. Several members may hold a copy of the same summary, and it uses the
+// first copy that can be read.
 func (u *Evidence) lookupFormer(ctx context.Context, s *fsm.State, members []nodeSummary, q usage.Lookup) []nodeSummary {
 	origins, holders := u.holders(s, members)
 	all := make([]nodeSummary, len(origins))
@@ -46,7 +47,8 @@ func (u *Evidence) lookupFormer(ctx context.Context, s *fsm.State, members []nod
 		})
 	}
 	asking.Wait()
-	all = slices.DeleteFunc(all, func(n nodeSummary) bool { return n.err != nil }) // see removalGaps
+	// Drop the summaries that could not be read. removalGaps reports them as missing.
+	all = slices.DeleteFunc(all, func(n nodeSummary) bool { return n.err != nil })
 	for i, n := range all {
 		if slices.ContainsFunc(members, n.continuedBy) || slices.ContainsFunc(all, n.continuedBy) {
 			all[i].Found = usage.Found{Origin: n.Origin}
@@ -55,18 +57,20 @@ func (u *Evidence) lookupFormer(ctx context.Context, s *fsm.State, members []nod
 	return all
 }
 
-// holders lists the inherited summaries, and the nodes that have each of them, with this node first.
+// holders finds out which members hold copies of removed nodes' usage summaries. It returns the summaries, and for each summary the members
+// that have it. If this node has a copy, it is listed first.
 func (u *Evidence) holders(s *fsm.State, members []nodeSummary) (origins []usage.Origin, _ map[usage.OriginID][]fsm.Node) {
 	holders := map[usage.OriginID][]fsm.Node{}
 	for _, m := range members {
 		local := m.node.ID == u.plane.Node
-		if !local && !control.Trusted(s, m.node.ID) { // anyone with a join token could otherwise close a gap
+		// Trust only the copies on nodes of the roster. Otherwise anyone with a join token could hide missing uses by forging a summary.
+		if !local && !control.Trusted(s, m.node.ID) {
 			continue
 		}
 		for _, o := range m.Inherited {
 			id := o.ID()
 			if n, member := s.Node(fsm.NodeID(o.Node)); member && originOf(n).ID() == id {
-				continue // it answers for itself until its removal is complete
+				continue // the node is still a member, and answers for itself until its removal is complete
 			}
 			if holders[id] == nil {
 				origins = append(origins, o)
@@ -80,13 +84,15 @@ func (u *Evidence) holders(s *fsm.State, members []nodeSummary) (origins []usage
 	return origins, holders
 }
 
-// continuedBy reports whether the node of n has joined again with its old usage log, so that the summary later already includes n.
+// continuedBy detects a removed node that has joined again with its old usage log. It reports whether later is such a node's new summary,
+// and n its old summary. In that case later already includes the uses in n.
 func (n nodeSummary) continuedBy(later nodeSummary) bool {
 	sameLog := later.node.ID == n.node.ID && !n.Began.IsZero() && later.Began.Equal(n.Began)
 	return sameLog && later.err == nil && later.node.JoinedAt.After(n.node.JoinedAt)
 }
 
-// removalGaps returns a gap for each former node whose summary is not among the answers.
+// removalGaps reports the periods for which key usage is unknown because a node was removed. A removed node hands its usage summary to the
+// other nodes. If none of them has returned that summary, the time until the node's removal is a gap.
 func removalGaps(former []fsm.FormerNode, answers []nodeSummary) (all []UseGap) {
 	handedOver := map[int]bool{}
 	for _, a := range answers {

@@ -13,24 +13,25 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 )
 
-// Calls between nodes. audit/usage/DESIGN.md describes the handover of a usage summary.
+// These are the calls between nodes with which a removed node's usage summary is copied. See audit/usage/DESIGN.md.
 const (
 	kindInherit     = "inherit-summary"
 	kindSummaryPart = "summary-part"
 )
 
 const (
-	// handoverTimeout bounds what a handover adds to a removal. It is a third of the time that a client waits by default.
+	// handoverTimeout limits how long the copying of a node's usage summary may delay the node's removal. It is a third of a
+	// client's default timeout.
 	handoverTimeout = 10 * time.Second
-	// inheritEvery is how often a node considers whether others may have summaries that it lacks.
+	// inheritEvery is how often a node checks whether it needs to fetch removed nodes' usage summaries from its peers.
 	inheritEvery = time.Minute
 )
 
 type inheritQuery struct {
-	Removal uint64 `cbor:"removal"` // index of the command
+	Removal uint64 `cbor:"removal"` // the log index of the command that removes the node
 }
 
-// handovers keeps the usage summaries of removed nodes on all nodes of the roster.
+// handovers copies the usage summary of a removed node to all nodes of the roster, so that the record of its key uses is not lost.
 type handovers struct {
 	plane *control.Plane
 	uses  *Evidence
@@ -38,14 +39,16 @@ type handovers struct {
 
 func (h *handovers) answerPeers() {
 	h.plane.BeforeBarrierEnds(h.startHandover)
-	control.HandleClient(h.plane, kindSummaryPart, h.uses.usage.SummaryPart) // it has callers' names, as a lookup does
+	// A summary contains callers' names. As with a lookup, HandleClient therefore serves only peers that may ask on behalf of clients.
+	control.HandleClient(h.plane, kindSummaryPart, h.uses.usage.SummaryPart)
 	control.Handle(h.plane, kindInherit, func(ctx context.Context, q inheritQuery) (struct{}, error) {
 		return struct{}{}, h.inherit(ctx, q.Removal)
 	})
 }
 
-// leavingNode returns the node that the command at an index removes, unless the node may be stolen. The state
-// shows that a node was stolen only in the cluster's CA, which is first marked and then replaced.
+// leavingNode returns the node that the command at a log index removes. It returns false if there is no such node, or if the node may have
+// been removed as stolen. The state has no flag for a stolen node. The only sign is that the cluster's CA is first marked for replacement
+// (Outlived), and then replaced (Since).
 func leavingNode(s *fsm.State, index uint64) (fsm.Node, bool) {
 	ca := s.Cluster().Authority
 	for _, n := range s.Nodes() {
@@ -56,15 +59,17 @@ func leavingNode(s *fsm.State, index uint64) (fsm.Node, bool) {
 	return fsm.Node{}, false
 }
 
-// startHandover asks the other nodes to copy the summary of the node that the restriction at index removes. By now that node uses no
-// key, so its summary is final. It is still a member, so it can be called. silent lists the nodes whose leases had to run out.
+// startHandover asks the other nodes to copy the usage summary of a node that is being removed by the command at index. At this point the
+// leaving node no longer uses keys, so its summary is final, but it is still a member and can be called. silent lists the nodes that did
+// not acknowledge the command, so that the leader had to wait for their leases to expire.
 func (h *handovers) startHandover(ctx context.Context, index uint64, silent []fsm.NodeID) {
 	s := h.plane.State()
 	leaving, found := leavingNode(s, index)
 	if !found {
 		return
 	}
-	// The leaving node is asked even if it was silent: once it has left Raft's configuration, a new leader never hears from it.
+	// The summary is requested from the leaving node even if that node is listed as silent. It may well be running: a new leader never
+	// hears from a node that has left Raft's configuration.
 	err := h.askToInherit(ctx, index, slices.DeleteFunc(s.Nodes(), func(n fsm.Node) bool {
 		return !control.Trusted(s, n.ID) || slices.Contains(silent, n.ID)
 	}))
@@ -73,7 +78,8 @@ func (h *handovers) startHandover(ctx context.Context, index uint64, silent []fs
 	}
 }
 
-// askToInherit asks the nodes to copy the summary, and returns nil if at least one of them has it. Slow nodes get it from that node later.
+// askToInherit asks each of the nodes to copy the leaving node's usage summary. It returns nil if at least one node succeeds. Nodes that
+// are too slow fetch the summary from that node later.
 func (h *handovers) askToInherit(ctx context.Context, index uint64, nodes []fsm.Node) error {
 	var asking sync.WaitGroup
 	defer asking.Wait()
@@ -107,7 +113,8 @@ func (h *handovers) askToInherit(ctx context.Context, index uint64, nodes []fsm.
 	return failed
 }
 
-// inherit copies the summary of the node that the command at an index removes, and the summaries that this leaving node has inherited.
+// inherit copies usage summaries from the node that is being removed by the command at index. It copies that node's own summary, and also
+// the copies that the node holds for nodes that were removed earlier.
 func (h *handovers) inherit(ctx context.Context, index uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
@@ -120,7 +127,8 @@ func (h *handovers) inherit(ctx context.Context, index uint64) error {
 		return fmt.Errorf("%w: no node hands over its usage summary at index %d", control.ErrInvalid, index)
 	}
 	log := h.uses.usage
-	if n.Witness { // it never used a key, and the state is about to forget that it was a witness
+	// A witness never uses a key. Store an empty summary for it, because the state will soon forget that the node was a witness.
+	if n.Witness {
 		return log.Inherit(originOf(n), func([]byte) (usage.SummaryPart, error) { return usage.SummaryPart{}, nil })
 	}
 	offer := h.uses.lookupAt(ctx, n, usage.Lookup{})
@@ -156,8 +164,9 @@ func (h *handovers) copyInherited(ctx context.Context, from nodeSummary) (err er
 	return err
 }
 
-// run copies the summaries that this node lacks because it is new, was down, ran release 0.5 or has a damaged file. Once it
-// has compared its summaries with all other nodes, it asks them again only after a node is removed or a summary is lost.
+// run fetches from other nodes any usage summaries of removed nodes that this node lacks. It may lack them because it is new, was
+// down, ran release 0.5 or has a damaged file. Once it has caught up with all other nodes, it asks again only after a node is
+// removed or a local copy is lost.
 func (h *handovers) run(ctx context.Context) error {
 	type position struct {
 		lastLeft fsm.Time
@@ -183,7 +192,7 @@ func (h *handovers) run(ctx context.Context) error {
 	}
 }
 
-// catchUp reports whether this node now has every summary that another node of the roster has inherited.
+// catchUp copies the usage summaries of removed nodes from every other node of the roster. It reports whether this node now has them all.
 func (h *handovers) catchUp(ctx context.Context, s *fsm.State) bool {
 	complete := true
 	for _, n := range s.Nodes() {

@@ -12,32 +12,34 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// previewLines is the number of lines after which a page of Preview ends, before its next key.
+// previewLines is the number of lines at which a page of Preview is full. A page never ends in the middle of a key's summary,
+// so it can be somewhat longer.
 const previewLines = 2000
 
-// PreviewPage is one page of the summed-up past uses that Preview returns.
+// PreviewPage is one page of the result of Preview, which sums up past key uses.
 type PreviewPage struct {
 	Lines      []UseLine
 	Grants     []string  // ids of the grants that allowed a use, or may have
-	Needs      fsm.Needs // of the change
+	Needs      fsm.Needs // what the previewed change needs before it can be executed
 	Unanswered []Unanswered
-	Next       string // empty: there is no more
+	Next       string // the token of the next page; empty on the last page
 	Index      uint64
 	// CountedSince is set if the counts include uses from before the requested time. It is the time of the earliest such use.
 	CountedSince time.Time
 
-	// FromSummary is false for a page from the logs alone, which lacks the fields below.
+	// FromSummary is true if the page was built from the nodes' usage summaries. If it was built from the usage logs alone, Gaps and
+	// UnknownGrants are not filled in from the nodes' answers.
 	FromSummary   bool
 	Gaps          []PreviewGap
-	UnknownGrants []string // ids of the grants whose uses a gap may hide
+	UnknownGrants []string // ids of the grants that may have been used without a record
 }
 
-// previewQuery is an authorised call of Preview.
+// previewQuery holds the parameters of a call of Preview, and what its caller is allowed to see.
 type previewQuery struct {
 	UseFilter
 	now     *fsm.State
-	then    *fsm.State  // after the change; nil if there is none
-	changed []fsm.Scope // if set, the change affects no other keys
+	then    *fsm.State  // the state after the previewed change; nil if there is no change
+	changed []fsm.Scope // if not empty, the change affects only the keys in these scopes
 	sees    func(fsm.Resource) bool
 }
 
@@ -48,18 +50,19 @@ type UseLine struct {
 	Last  time.Time
 }
 
-// UseKind is who did what from where.
+// UseKind groups uses by who performed which action with which key, from which address and on which node.
 type UseKind struct {
 	Who     fsm.Actor
 	Action  fsm.Action
 	Key     fsm.KeyName
 	From    netip.Addr
 	Node    fsm.NodeID
-	Refused string // why the change would have refused it
+	Refused string // why the previewed change would have refused these uses
 }
 
-// Preview sums up past uses, and answers the RPC ReplayUses. Given a change, which it tries on a copy of the state, it counts
-// only the uses that the change would refuse and the present state would not. A caller who oversees a path gets only its keys.
+// Preview sums up past key uses, and implements the RPC ReplayUses. If change is not nil, Preview applies that change to a copy of the
+// state. It then counts only the uses that are allowed now but would be refused after the change. A caller whose rights cover only one path
+// sees only the keys under that path.
 func (u *Evidence) Preview(
 	ctx context.Context, c policy.Principal, f UseFilter, change func(*fsm.State) (fsm.Command, error), token string,
 ) (out PreviewPage, err error) {
@@ -110,7 +113,8 @@ func (u *Evidence) Preview(
 	return out, err
 }
 
-// authorize decides whether a caller may ask, and sets which keys they may see. cmd is the change to try, or nil.
+// authorize checks that the caller may run this preview, and sets q.sees to select the keys whose uses they may see. cmd is the
+// change to preview, or nil.
 func (q *previewQuery) authorize(c policy.Principal, cmd fsm.Command) error {
 	refusal := policy.Authorize(q.now, c, fsm.ReadUses, fsm.Resource{})
 	_, ofGrants := cmd.(fsm.ChangeGrants)

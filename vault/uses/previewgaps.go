@@ -10,21 +10,21 @@ import (
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
-// gapOverflow is the cause for uses that a summary has counted without their callers: see usage.MaxLines.
+// gapOverflow means that a usage summary has counted some uses but had no room for their callers' names. See usage.MaxLines.
 const gapOverflow usage.Cause = "overflow"
 
-// gapHidden is the cause for uses that the caller may not read: see usesReader.
+// gapHidden means that uses are left out because the caller has no right to read them. See usesReader.
 const gapHidden usage.Cause = "hidden"
 
-// PreviewGap is a gap in an answer of Preview.
+// PreviewGap describes uses that may be missing from the result of Preview.
 type PreviewGap struct {
 	UseGap
-	Key fsm.KeyName // empty: any key
+	Key fsm.KeyName // empty if the gap may concern any key
 
-	unnamed uint64 // the uses in a gapOverflow
+	unnamed uint64 // for gapOverflow, the number of uses whose callers are not known
 }
 
-// Reason describes the gap for people. In the text, "it" refers to the node.
+// Reason explains in plain words why uses may be missing. The text calls the node "it", so show the node's name before it.
 func (g PreviewGap) Reason() string {
 	switch {
 	case g.Cause == gapHidden && g.Key == "":
@@ -43,7 +43,7 @@ func (g PreviewGap) lacksSummary() bool {
 	return g.Cause == usage.GapIndexing || errors.Is(g.Err, errNoSummary)
 }
 
-// isOnlyInSummary reports whether the gap is only in the summary, so that the node's log may have the missing uses.
+// isOnlyInSummary reports whether the uses are missing only from the node's usage summary, so that its usage log may still have them.
 func (g PreviewGap) isOnlyInSummary() bool { return g.lacksSummary() || g.Cause == gapOverflow }
 
 // concerns reports whether the gap may hide uses of a key.
@@ -70,8 +70,8 @@ func (u *Evidence) previewGaps(q previewQuery, nodes []nodeSummary) (all []Previ
 	return all
 }
 
-// gapsLeftAfterLogs returns the gaps that remain after the logs were read in full. The logs do not record operations
-// with public keys, so a missing summary still leaves a gap for them.
+// gapsLeftAfterLogs returns the gaps that remain once the usage logs have been read in full to make up for incomplete summaries. The logs
+// do not record operations with public keys. For a node without a summary, those operations therefore remain unknown.
 func gapsLeftAfterLogs(gaps []PreviewGap) (left []PreviewGap) {
 	for _, g := range gaps {
 		if g.lacksSummary() {
@@ -83,17 +83,17 @@ func gapsLeftAfterLogs(gaps []PreviewGap) (left []PreviewGap) {
 	return left
 }
 
-// assessGaps drops the gaps that concern none of a page's keys, and derives the page's UnknownGrants and
-// Unanswered from the remaining gaps.
+// assessGaps works out what the missing uses mean for a page. It drops the gaps that affect none of the page's keys, and fills in
+// page.UnknownGrants and page.Unanswered from the remaining gaps.
 func (q previewQuery) assessGaps(page *PreviewPage, keys []previewKey) {
-	if !q.Summary { // the record of an incident lists every gap
+	if !q.Summary { // a summary serves as the record of an incident, so it keeps every gap
 		page.Gaps = slices.DeleteFunc(page.Gaps, func(g PreviewGap) bool { return !slices.ContainsFunc(keys, g.concerns) })
 	}
 	page.UnknownGrants = grantsInGaps(q.now, keys, page.Gaps)
 	for _, g := range page.Gaps {
 		switch {
-		case g.Node == "": // a restore also shows as the nodes that it removed
-		case g.Cause == usage.GapPublic, g.Brief() && !q.Summary: // older clients would doubt every use because of these
+		case g.Node == "": // this gap is a restore, which is already reported for each node that it removed
+		case g.Cause == usage.GapPublic, g.Brief() && !q.Summary: // left out, or older clients would treat all results as unreliable
 		case g.Cause == gapOverflow:
 			page.Unanswered = append(page.Unanswered, Unanswered{g.Node, errors.New(g.Reason())})
 		default:
@@ -102,9 +102,10 @@ func (q previewQuery) assessGaps(page *PreviewPage, keys []previewKey) {
 	}
 }
 
-// grantsInGaps lists the grants through which the keys may have been used without a record.
+// grantsInGaps returns the ids of the grants that may have been used during a gap, and so must not be reported as unused.
 func grantsInGaps(s *fsm.State, keys []previewKey, gaps []PreviewGap) []string {
-	anyAction := map[fsm.Scope]bool{} // false: only operations with public keys are missing
+	// anyAction has an entry for each scope that a gap affects. The value is false if only operations with public keys are missing.
+	anyAction := map[fsm.Scope]bool{}
 	for _, k := range keys {
 		for _, g := range gaps {
 			if g.Brief() || !g.concerns(k) {

@@ -11,16 +11,17 @@ import (
 )
 
 const (
-	// These bound the keys that a page looks up. See tokenAfter.
+	// These limit how many keys one page of Preview looks up: on the first page, and on any page. tokenAfter adjusts the number.
 	firstPreviewKeys = 1000
 	maxPreviewKeys   = 8000
 
-	// keyTokenPrefix distinguishes a keyCursor from a position in the logs, which a node of release 0.5 may have issued.
+	// keyTokenPrefix marks a page token that holds a keyCursor. Other tokens hold a position in the usage logs, and may come
+	// from a node of release 0.5.
 	keyTokenPrefix = "keys="
 	keyTokenFormat = keyTokenPrefix + "%d,%s"
 )
 
-// keyCursor says which keys a page of Preview is about.
+// keyCursor selects the keys for one page of Preview: at most limit keys, starting after the given name.
 type keyCursor struct {
 	limit int
 	after fsm.KeyName
@@ -37,8 +38,9 @@ func readKeyCursor(token string) (keyCursor, error) {
 	return c, nil
 }
 
-// tokenAfter returns the token of the next page. It doubles the number of keys after a page with room to spare, so that idle keys take few
-// pages. After a full page it adds only a few keys, because the lines that do not fit are fetched again for the next page.
+// tokenAfter returns the token for the next page, which also says how many keys that page looks up. If this page had room to spare, the
+// number doubles, so that unused keys take few pages. If this page was full, the number grows only a little, because the lines that do not
+// fit on a page must be fetched again.
 func tokenAfter(done []previewKey, full bool) string {
 	limit := 2 * len(done)
 	if full {
@@ -47,7 +49,7 @@ func tokenAfter(done []previewKey, full bool) string {
 	return fmt.Sprintf(keyTokenFormat, min(limit, maxPreviewKeys), done[len(done)-1].name)
 }
 
-// previewKey is what Preview needs of a key.
+// previewKey holds the facts about a key that Preview needs.
 type previewKey struct {
 	id        fsm.KeyID
 	name      fsm.KeyName
@@ -61,7 +63,7 @@ func previewKeyOf(k *fsm.Key) previewKey {
 	return previewKey{k.ID, k.Name, k.Class, k.CreatedAt.Time(), hasPublic}
 }
 
-// scopes lists the paths whose grants reach the key.
+// scopes lists every scope on which a grant would apply to the key: everything, the key's class, its name and its parent folders.
 func (k previewKey) scopes() []fsm.Scope {
 	all := []fsm.Scope{fsm.Everything, fsm.ScopeOfClass(k.class)}
 	for end := len(k.name); end > 0; end = strings.LastIndexByte(string(k.name[:end]), '/') {
@@ -70,7 +72,8 @@ func (k previewKey) scopes() []fsm.Scope {
 	return all
 }
 
-// keys returns the keys of a page. Destroyed keys count, because a grant may serve only short-lived keys.
+// keys returns the keys for one page of Preview. It includes destroyed keys, because a grant may be used only for short-lived keys, and
+// would otherwise look unused.
 func (q previewQuery) keys(at keyCursor) (keys []previewKey, more bool) {
 	if k := q.now.KeyRecord(q.Key); k != nil {
 		return []previewKey{previewKeyOf(k)}, false

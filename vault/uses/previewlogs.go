@@ -17,7 +17,7 @@ import (
 // previewPages bounds the pages of the usage logs that one call of Preview reads.
 const previewPages = 50
 
-// previewLogs answers one page of Preview from the logs alone.
+// previewLogs builds one page of Preview from the nodes' usage logs, without their summaries.
 func (u *Evidence) previewLogs(ctx context.Context, q previewQuery, token string) (PreviewPage, error) {
 	tally := q.newTally()
 	page, err := u.readLogs(ctx, tally, token)
@@ -25,7 +25,7 @@ func (u *Evidence) previewLogs(ctx context.Context, q previewQuery, token string
 	return page, err
 }
 
-// tallyWholeLogs counts the uses in the logs. It returns nil unless it could read every record of the period.
+// tallyWholeLogs counts the uses in the nodes' usage logs for the queried period. It returns nil if it could not read every record.
 func (u *Evidence) tallyWholeLogs(ctx context.Context, q previewQuery) *previewTally {
 	tally := q.newTally()
 	if page, err := u.readLogs(ctx, tally, ""); err != nil || page.Next != "" || len(page.Unanswered) > 0 {
@@ -34,7 +34,8 @@ func (u *Evidence) tallyWholeLogs(ctx context.Context, q previewQuery) *previewT
 	return tally
 }
 
-// readLogs adds the next records to a tally. Its result says only what is missing, and where to continue.
+// readLogs reads the nodes' usage logs from the position in token, and counts the uses in t. The returned page holds no uses. It has only
+// Unanswered, which lists the nodes whose records are missing, and Next, which is the token with which to continue.
 func (u *Evidence) readLogs(ctx context.Context, t *previewTally, token string) (PreviewPage, error) {
 	f := t.UseFilter
 	f.Outcomes = []usage.Outcome{usage.Done, usage.NotVerified}
@@ -47,7 +48,8 @@ func (u *Evidence) readLogs(ctx context.Context, t *previewTally, token string) 
 		out.Unanswered = appendMissingUses(out.Unanswered, page)
 		out.Next = page.Next
 		for _, use := range page.Uses {
-			ofOneKey := use.Kind == usage.KindUse && use.KeyID != "" // appendMissingUses reports the others
+			// Records that are not about a single key are skipped here. appendMissingUses has reported those that stand for missing uses.
+			ofOneKey := use.Kind == usage.KindUse && use.KeyID != ""
 			wanted := slices.Contains(f.Outcomes, use.Outcome) && strings.HasPrefix(use.Key, f.Prefix)
 			if ofOneKey && wanted && t.sees(t.now.OfKey(fsm.KeyName(use.Key))) {
 				t.add(use.Node, use.asPast(), usage.Tally{Count: use.Uses(), First: use.Time, Last: use.Time})
@@ -69,8 +71,8 @@ func (use Use) asPast() access.Past {
 	}
 }
 
-// appendMissingUses adds a page's unanswered nodes and unrecorded periods to all. Otherwise a right that was used while a
-// log was full would appear unused.
+// appendMissingUses appends to all the nodes whose uses are missing from a page of the usage logs, because a node did not answer or could
+// not record them. Without this, a right that was used while a log was full would appear unused.
 func appendMissingUses(all []Unanswered, page UsePage) []Unanswered {
 	more := page.Unanswered
 	for _, use := range page.Uses {

@@ -11,16 +11,18 @@ import (
 	"github.com/conclave-vault/conclave/vault/identity/access"
 )
 
-// exactRecords is how many records of each log are worth reading for details that the summary lacks.
+// exactRecords is the most records that a usage log may have for Preview to read it in full. Preview reads short logs to get details that
+// the usage summaries lack.
 const exactRecords = 10_000
 
-// nodeLine is a line of one node's summary.
+// nodeLine is one line of a usage summary, together with the node that the summary belongs to.
 type nodeLine struct {
 	node fsm.NodeID
 	*usage.Line
 }
 
-// previewSummaries answers one page of Preview.
+// previewSummaries builds one page of Preview from the nodes' usage summaries. It turns to the usage logs if a requested summary is
+// missing, or if the logs are short and can give a more exact result.
 func (u *Evidence) previewSummaries(ctx context.Context, q previewQuery, token string) (PreviewPage, error) {
 	at, err := readKeyCursor(token)
 	if err != nil {
@@ -82,7 +84,8 @@ func (q previewQuery) linesByKey(nodes []nodeSummary) map[fsm.KeyID][]nodeLine {
 	return byKey
 }
 
-// addKey counts the lines of a key. It returns a gap for each node that had no room for the names of some callers.
+// addKey adds a key's lines from the usage summaries to the tally. If a node's summary had no room to name some of the callers, addKey
+// returns a gap for that node.
 func (t *previewTally) addKey(k previewKey, lines []nodeLine) (gaps []PreviewGap) {
 	unnamed := map[fsm.NodeID]usage.Tally{}
 	for _, l := range lines {
@@ -94,7 +97,9 @@ func (t *previewTally) addKey(k previewKey, lines []nodeLine) (gaps []PreviewGap
 		}
 		p := access.Past{Who: fsm.Actor(l.Source.Principal), Action: fsm.Action(l.Source.Action), Key: k.name}
 		p.From = hostOf(l.Source)
-		if l.Recent.First.Truncate(time.Minute).Equal(l.Recent.Last.Truncate(time.Minute)) { // the unit of a rule's hours
+		// A rule can be limited to certain hours, with a precision of one minute. The time of these uses can therefore be checked only if
+		// they all fell in the same minute.
+		if l.Recent.First.Truncate(time.Minute).Equal(l.Recent.Last.Truncate(time.Minute)) {
 			p.At = fsm.TimeOf(l.Recent.Last)
 		}
 		t.add(l.node, p, l.Recent)
@@ -106,7 +111,8 @@ func (t *previewTally) addKey(k previewKey, lines []nodeLine) (gaps []PreviewGap
 	return gaps
 }
 
-// logsKnowMore reports whether the logs are short, and could make the answer more exact.
+// logsKnowMore reports whether it is worth reading the usage logs in addition to the summaries. That is so if the summaries gave an inexact
+// result, and all logs are reachable and short.
 func (t *previewTally) logsKnowMore(nodes []nodeSummary, gaps []PreviewGap) bool {
 	slow := func(n nodeSummary) bool {
 		return n.Records > exactRecords || (n.err != nil && !errors.Is(n.err, errNoSummary))

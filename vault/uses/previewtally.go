@@ -10,20 +10,23 @@ import (
 	"github.com/conclave-vault/conclave/vault/identity/access"
 )
 
-// previewTally judges uses, and adds them up for one page of Preview.
+// previewTally adds up past uses for one page of Preview. It checks each use against the grants, to learn which grants allowed it and
+// whether the previewed change would refuse it.
 type previewTally struct {
 	previewQuery
-	lines    map[UseKind]usage.Tally
-	used     map[*fsm.Grant]bool
-	earliest time.Time // of the counted uses, if that is before Since
-	doubtful bool      // see access.Verdict.Doubtful
+	lines map[UseKind]usage.Tally
+	used  map[*fsm.Grant]bool
+	// earliest is the time of the earliest counted use, if that use was before Since. Otherwise it is zero.
+	earliest time.Time
+	// doubtful is set if a rule had a condition that the recorded details of a use could not settle (see access.Verdict.Doubtful).
+	doubtful bool
 }
 
 func (q previewQuery) newTally() *previewTally {
 	return &previewTally{previewQuery: q, lines: map[UseKind]usage.Tally{}, used: map[*fsm.Grant]bool{}}
 }
 
-// add counts a client's uses. If a change is tried, it counts them only if the change would refuse them.
+// add counts a client's uses. When a change is being previewed, it counts them only if the change would refuse them.
 func (t *previewTally) add(node fsm.NodeID, p access.Past, uses usage.Tally) {
 	kind := UseKind{Who: p.Who, Action: p.Action, Key: p.Key, From: p.From, Node: node}
 	switch {
@@ -39,7 +42,9 @@ func (t *previewTally) add(node fsm.NodeID, p access.Past, uses usage.Tally) {
 			kind.Node = ""
 			kind.Refused = after.NewRefusal(before)
 		}
-	case !p.Action.ServesTang(): // a node serves Tang for the client at this address; its other uses are its own
+	// An action that cannot be granted is the node's own use of a key, and is skipped. Tang is the exception, because there the node acts
+	// for the client at p.From.
+	case !p.Action.ServesTang():
 		return
 	}
 	if t.then != nil && kind.Refused == "" {

@@ -8,15 +8,18 @@ import (
 	"github.com/conclave-vault/conclave/vault/keyinfo/keyops"
 )
 
-// Remainder is what the record shows of the work that has not moved from a version to a later version. It can show that an
-// idle version is needed, but never that it is not needed: the record may have gaps, and one value may be rewrapped twice.
+// Remainder estimates how much work has not yet moved from a key version to a later version, such as data that has not been
+// rewrapped. It can show that an idle version is still needed, but never the opposite: uses may be unrecorded, and one value may
+// have been rewrapped twice.
 type Remainder struct {
 	Writes, Rewraps uint64
-	Signers         uint32      // callers who never signed with a later version
-	Callers         []fsm.Actor // those signers, or the writers if there are more writes than rewraps
+	// Signers counts the callers who have signed with this version, but never with a later version.
+	Signers uint32
+	// Callers names the callers that Signers counts. If there are more writes than rewraps, it also names the callers who wrote.
+	Callers []fsm.Actor
 }
 
-// remaindersOf returns the remainder of each version of a key.
+// remaindersOf estimates, for each version of a key, how much work has not yet moved to a later version.
 func remaindersOf(k *fsm.Key, record UseRecord) map[fsm.Version]Remainder {
 	all := map[fsm.Version]Remainder{}
 	signedLater := map[fsm.Actor]bool{}
@@ -25,7 +28,7 @@ func remaindersOf(k *fsm.Key, record UseRecord) map[fsm.Version]Remainder {
 		var writers []fsm.Actor
 		use := record.Of(k.ID, v.Version)
 		if canWrite(k) {
-			r.Writes = use.Overflow.Count // these uses have no action, so any of them may be a write
+			r.Writes = use.Overflow.Count // the action of these uses was not recorded, so each may be a write
 		}
 		for _, c := range use.Callers {
 			switch {
@@ -52,8 +55,9 @@ func remaindersOf(k *fsm.Key, record UseRecord) map[fsm.Version]Remainder {
 	return all
 }
 
-// addLostWrites counts the writes that a gap may hide. The ledger counts the encryptions that nodes have settled, but for
-// other uses it has only the time of the last use. If no write is known at all, that last use counts as one write.
+// addLostWrites raises the version's count of writes if the usage summaries may be missing some. It takes the number from the replicated
+// ledger, which counts the encryptions that nodes have reported. For other operations the ledger has only the time of the last use. If the
+// version was used but no write is known, that use is counted as one write.
 func (d *VersionDependants) addLostWrites(s *fsm.State, k *fsm.Key) {
 	if !canWrite(k) || !slices.ContainsFunc(d.Gaps, func(g UseGap) bool { return !g.Brief() }) {
 		return

@@ -13,20 +13,25 @@ import (
 type SignedOff struct {
 	Key      fsm.Key
 	Index    uint64
-	Versions []fsm.Version // that the statement covers
-	Needs    fsm.Needs     // of a dry run
+	Versions []fsm.Version // the versions that the sign-off covers
+	Needs    fsm.Needs     // what the sign-off would need; set only by a dry run
 
-	Skipped      []fsm.Skipped
-	Stopped      bool       // at the last skipped version, because Apply would not skip it
-	Destructions []fsm.Loss // of covered versions, by their class
+	Skipped []fsm.Skipped
+	// Stopped means that the range was cut short before the last version in Skipped, because Apply would not have
+	// skipped that version by itself.
+	Stopped bool
+	// Destructions lists the automatic destructions that the key's class plans for the signed-off versions.
+	Destructions []fsm.Loss
 
-	// OtherCount is how many others have called those versions. Others names them, if the caller may see names.
+	// OtherCount is how many identities, apart from the signer, have used the signed-off versions. Others names them, if the
+	// signer may see callers' names.
 	OtherCount int
 	Others     []fsm.Actor
-	Incomplete bool // the record may lack callers
+	Incomplete bool // some callers may be missing, because the usage records are incomplete
 }
 
-// SignOff states that nobody needs a key's old versions. The statement is made for all of their callers, so the result names them.
+// SignOff records the caller's statement that nobody needs a key's old versions any more. The caller thereby speaks for everyone who has
+// used those versions, so the result names the other users.
 func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.SignOff, dry bool) (SignedOff, error) {
 	s, err := ds.plane.CurrentFor(ctx, c, fsm.ListKeys, fsm.Resource{})
 	if err == nil {
@@ -59,7 +64,7 @@ func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.Re
 	if !SeesCallers(s, c, &out.Key) {
 		out.Others = nil
 	}
-	if dry { // the key as it is, and not as it would be
+	if dry { // return the key as it is now, without the effect of the dry run
 		s = ds.plane.State()
 		out.Key, _ = s.Key(cmd.Name)
 		out.Index = s.Applied()
@@ -67,20 +72,23 @@ func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.Re
 	return out, nil
 }
 
-// rangeStop returns the version before which a range must end.
+// rangeStop decides whether a sign-off of all versions below a number must stop early. If so, it returns the first version that
+// the sign-off must not cover.
 func rangeStop(s *fsm.State, c policy.Principal, k *fsm.Key, below fsm.Version) (first fsm.Skipped, stops bool) {
-	if below > k.Primary { // Apply refuses the range, and stopping it would hide the mistake
+	if below > k.Primary { // Apply refuses such a range, and shortening it would hide the caller's mistake
 		return fsm.Skipped{}, false
 	}
-	// Below fsm.KeptLevel there is no sign-off by name, so an officer's range must be able to overrule evidence.
+	// Below fsm.KeptLevel, a single version cannot be signed off by its number. An officer must therefore be able to overrule the evidence
+	// of use with a range, which stops only for a caller who relies on a sign-off grant.
 	if first, stops = s.Schedule().FirstDisputed(k, below); stops {
 		return first, policy.ReliesOnSignOff(s, c, k)
 	}
 	return s.Schedule().FirstHeld(k, below)
 }
 
-// withLatestUses returns a state that has the nodes' unreported uses of the key, if this node decides what the sign-off covers.
-// Otherwise the leader collects them.
+// withLatestUses makes the nodes report their latest uses of the key, and returns a state that includes them. It does so only if
+// this node decides which versions the sign-off covers: in a dry run, or below fsm.KeptLevel. Otherwise the leader collects the
+// uses, and s is returned unchanged.
 func (ds *Dependants) withLatestUses(
 	ctx context.Context, s *fsm.State, c policy.Principal, cmd fsm.SignOff, dry bool,
 ) (*fsm.State, error) {
@@ -88,11 +96,12 @@ func (ds *Dependants) withLatestUses(
 	if leaderDecides || policy.Authorize(s, c, fsm.ActionSignOff, s.Concerned(cmd)) != nil {
 		return s, nil
 	}
-	_ = ds.plane.CollectUses(ctx, cmd) // the later report of a missing node withdraws the sign-off
+	// A node that does not answer is ignored. If it reports a use later, that report withdraws the sign-off.
+	_ = ds.plane.CollectUses(ctx, cmd)
 	return ds.plane.Current(ctx)
 }
 
-// trySignOff returns the state that the command would leave, or s with an error.
+// trySignOff makes a dry run of a sign-off, and returns the resulting state. On an error it returns s unchanged.
 func (ds *Dependants) trySignOff(ctx context.Context, s *fsm.State, c policy.Principal, cmd fsm.SignOff) (*fsm.State, fsm.Needs, error) {
 	if err := policy.Authorize(s, c, fsm.ActionSignOff, s.Concerned(cmd)); err != nil {
 		return s, fsm.Needs{}, err
@@ -104,7 +113,8 @@ func (ds *Dependants) trySignOff(ctx context.Context, s *fsm.State, c policy.Pri
 	return then, needs, nil
 }
 
-// addVersions records the covered and skipped versions and their planned destructions, given the state after the command.
+// addVersions fills in which versions the sign-off covered, which it skipped, and when the covered versions will be destroyed. s must be
+// the state after the sign-off.
 func (out *SignedOff) addVersions(s *fsm.State, cmd fsm.SignOff, now fsm.Time) {
 	covered, skipped := s.Schedule().Covers(&out.Key, cmd)
 	out.Versions = covered
@@ -137,8 +147,8 @@ func (out *SignedOff) addCallers(s *fsm.State, signer fsm.Actor, record UseRecor
 	}
 }
 
-// SeesCallers reports whether a reader may learn who has used a key. A holder of sign-off may, because they sign
-// off on behalf of those callers.
+// SeesCallers reports whether a reader may learn who has used a key. This includes a reader with a sign-off grant, because they sign off on
+// behalf of the key's callers.
 func SeesCallers(s *fsm.State, reader policy.Principal, k *fsm.Key) bool {
 	return policy.Authorize(s, reader, fsm.ReadUses, fsm.Resource{}) == nil ||
 		policy.Authorize(s, reader, fsm.ReadGrants, fsm.Resource{Name: k.Name, Key: k}) == nil ||

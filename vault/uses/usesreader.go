@@ -14,13 +14,16 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// kindReaderUses is kindUses for a usesReader. It is a separate call, so that a node which cannot filter refuses it.
+// kindReaderUses is the call between nodes that reads a usage log for a caller who may see only some keys (a usesReader). It is separate
+// from kindUses, so that a node which cannot filter the records refuses the call instead of returning them all.
 const kindReaderUses = "reader-uses"
 
-// maxHiddenKeys bounds the gaps that name a key. Beyond it, one gap stands for all keys.
+// maxHiddenKeys is the most keys that Preview names as having uses that the caller may not read. If there are more, it reports a
+// single gap without a key name.
 const maxHiddenKeys = 20
 
-// usesReader is a caller who lacks usage.list, and sees only the uses of the keys on which they have key.usage.
+// usesReader is a caller with limited access to the usage records. They lack the right usage.list, so they see only the uses of keys on
+// which they have the right key.usage.
 type usesReader struct {
 	state *fsm.State
 	who   policy.Principal
@@ -40,20 +43,20 @@ func (r usesReader) seesAllOf(scope fsm.Scope) bool {
 	return r.sees(fsm.Resource{Scopes: []fsm.Scope{scope}})
 }
 
-// authorize decides whether the reader may ask about a key, or about all of their keys if the name is empty. ofAll
-// is the error with which usage.list was refused. The result is the same whether or not the key exists.
+// authorize checks that the reader may see the uses of a key. If key is empty, they must be allowed to see the uses of at least some keys.
+// ofAll is the error that the reader got for the cluster-wide right usage.list. The result does not reveal whether the key exists.
 func (r usesReader) authorize(key fsm.KeyName, ofAll error) error {
 	if (key != "" && r.sees(r.state.OfKey(key))) || (key == "" && r.seesAny()) {
 		return nil
 	}
-	if !errors.Is(ofAll, policy.ErrRole) { // a deny rule, for example, which no grant overcomes
+	if !errors.Is(ofAll, policy.ErrRole) { // for example a deny rule, so advising a grant would not help
 		return ofAll
 	}
 	return fmt.Errorf("%w on '*'; for the keys of one path, a grant of %s on that path is enough", ofAll, fsm.ReadKeyUses)
 }
 
-// seesAny reports whether any of the reader's grants survives denies and conditions. If no grant does, the reader
-// must be refused, because an empty answer would read as "no uses".
+// seesAny reports whether the reader may see the uses of any key, once deny rules and conditions are applied. If not, the reader must be
+// refused, because they would take an empty answer to mean that there were no uses.
 func (r usesReader) seesAny() bool {
 	granted := policy.GrantedOn(r.state, r.who, fsm.ReadKeyUses)
 	if len(granted) == 0 {
@@ -71,16 +74,18 @@ func (r usesReader) seesAny() bool {
 	return false
 }
 
-// view returns the reader's usage.Query.View.
+// view returns the filter, for usage.Query.View, that hides or redacts the usage records which the reader may not see.
 func (r usesReader) view() func(usage.Entry) (usage.Entry, bool) {
 	decided := map[string]bool{}
 	return func(e usage.Entry) (usage.Entry, bool) {
 		switch {
 		case e.Kind == usage.KindLost || e.Kind == usage.KindCrash:
 			return e, true
-		case e.Kind == usage.KindGap || (e.Count != 0 && e.KeyID == ""): // its caller and its count may belong to any key
+		// This record may stand for uses of any key, so its caller and its count are removed.
+		case e.Kind == usage.KindGap || (e.Count != 0 && e.KeyID == ""):
 			return usage.Entry{Kind: usage.KindGap, Sequence: e.Sequence, Time: e.Time, Boot: e.Boot}, true
-		case e.Kind == usage.KindRead || e.KeyID == "" || fsm.Action(e.Action).On() != "key": // a class may have a key's name
+		// Hide records that are not about a key. The action is checked too, because a class may have the same name as a key.
+		case e.Kind == usage.KindRead || e.KeyID == "" || fsm.Action(e.Action).On() != "key":
 			return e, false
 		}
 		visible, known := decided[e.KeyID]
@@ -89,13 +94,13 @@ func (r usesReader) view() func(usage.Entry) (usage.Entry, bool) {
 			visible = r.sees(r.state.OfKey(cmp.Or(k.Name, fsm.KeyName(e.Key), fsm.KeyName(e.KeyID))))
 			decided[e.KeyID] = visible
 		}
-		e.Missing = 0 // it counts the refusals of all keys
+		e.Missing = 0 // Missing counts refusals for all keys, including hidden keys
 		return e, visible
 	}
 }
 
-// askLogPage reads a page of one node's log. That node applies the reader's view itself. If pages were filtered
-// afterwards, their lengths and tokens would reveal which hidden records match a filter.
+// askLogPage reads a page of one node's usage log. If reader is not nil, that node removes the records that the reader may not see before
+// it builds the page. If pages were filtered afterwards, their lengths and tokens would reveal which hidden records match a query.
 func (u *Evidence) askLogPage(ctx context.Context, node fsm.NodeID, q usage.Query, reader *policy.Principal) (usage.Page, error) {
 	if reader == nil {
 		return control.Ask[usage.Page](ctx, u.plane, node, kindUses, q)
@@ -112,12 +117,12 @@ func (u *Evidence) answerReader(ctx context.Context, q readerQuery) (usage.Page,
 	return u.local(q.Query)
 }
 
-// markHidden adds gaps to a page, so that clients do not report a key or a grant as unused when its uses are only
-// hidden. It names only the keys and the grants that the reader can list.
+// markHidden marks on a page which keys and grants have uses that the reader may not see, so that clients do not report them as unused. It
+// names only the keys and the grants that the reader can list.
 func (r usesReader) markHidden(page *PreviewPage, prefix string) {
 	for _, g := range access.Visible(r.state, r.who) {
 		if !g.Deny && !r.seesAllOf(g.Scope) {
-			page.Grants = append(page.Grants, g.ID()) // release 0.5 ignores UnknownGrants
+			page.Grants = append(page.Grants, g.ID()) // listed as used too, because release 0.5 ignores UnknownGrants
 			page.UnknownGrants = append(page.UnknownGrants, g.ID())
 		}
 	}
@@ -130,7 +135,8 @@ func (r usesReader) markHidden(page *PreviewPage, prefix string) {
 	}
 }
 
-// hiddenKeys lists the keys that the reader may see, but whose uses they may not see. If there are too many, it returns one empty name.
+// hiddenKeys lists the keys that the reader may see, but whose uses they may not see. If there are more than maxHiddenKeys, it returns a
+// single empty name, which stands for all of them.
 func (r usesReader) hiddenKeys(prefix string) (names []fsm.KeyName) {
 	mayReach := policy.Sieve(r.state, r.who, fsm.ReadKey)
 	for k := range r.state.Walk(fsm.KeyWalk{Prefix: prefix, Destroyed: true}) {

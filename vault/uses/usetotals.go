@@ -12,8 +12,8 @@ import (
 
 var errSummaryNeedsKey = fmt.Errorf("%w: a summary is of one key; name it", control.ErrInvalid)
 
-// summaries queries the nodes' summaries about a filter's key. If any node has no summary yet, it returns no
-// nodes, because the logs then know more.
+// summaries queries all nodes' usage summaries about the key f.Key. If any node has no summary yet, it returns nil, and the caller should
+// read the usage logs instead.
 func (u *Evidence) summaries(ctx context.Context, f UseFilter, q usage.Lookup) (nodes []nodeSummary, missing []Unanswered, _ error) {
 	if f.Key == "" {
 		return nil, nil, errSummaryNeedsKey
@@ -29,7 +29,7 @@ func (u *Evidence) summaries(ctx context.Context, f UseFilter, q usage.Lookup) (
 		if g.Cause == usage.GapIndexing || errors.Is(g.Err, errNoSummary) {
 			return nil, nil, nil
 		}
-		if g.Node != "" { // a restore also shows as the nodes that it removed
+		if g.Node != "" { // a gap without a node is a restore, which is already reported for each node that it removed
 			missing = append(missing, g.asUnanswered(s.Cluster().Unaccounted))
 		}
 	}
