@@ -70,7 +70,8 @@ type Misuse struct {
 	Key KeyName `cbor:"3,keyasint,omitempty" level:"3"`
 	// Version is set only for the kinds of misuse that concern a single key version.
 	Version Version `cbor:"4,keyasint,omitempty" level:"3"`
-	// Which separates records that would otherwise be merged. It names the limit or the revoked credential, or is StaleMAC.
+	// Which separates records that would otherwise be merged. It names the limit or the revoked credential, is StaleMAC, or is
+	// "stopped" for a wallet that has stopped signing.
 	Which string `cbor:"5,keyasint,omitempty" level:"3"`
 	// Folded marks a catch-all record, which counts the attempts for which there was no room to open a separate record.
 	Folded bool `cbor:"6,keyasint,omitempty" level:"3"`
