@@ -90,7 +90,7 @@ func (n *Node) caughtUp() error {
 		return err
 	}
 	n.behind.Store(false)
-	if err := n.fitTimers(); err != nil {
+	if err := n.adjustTimers(); err != nil {
 		return err
 	}
 	poke(n.Leases.renewNow) // a leader gives its vote to who says so

@@ -39,10 +39,10 @@ func (n *Node) fsyncLatencyOf(id NodeID) time.Duration {
 	return 0
 }
 
-// quorumFsync estimates how long a majority of the voters needs for an fsync. It sorts the voters that answer probes by fsync latency, and
-// returns the latency of the voter that completes a majority. A minority with slow disks therefore does not lengthen the other nodes'
-// timeouts. The argument lost is the number of voters to assume failed, starting with the fastest.
-func (n *Node) quorumFsync(lost int) time.Duration {
+// quorumFsyncLatency estimates how long a majority of the voters needs for an fsync. It sorts the voters that answer probes by fsync
+// latency, and returns the latency of the voter that completes a majority. A minority with slow disks therefore does not lengthen the other
+// nodes' timeouts. The argument lost is the number of voters to assume failed, starting with the fastest.
+func (n *Node) quorumFsyncLatency(lost int) time.Duration {
 	voters, reports := n.Voters(), n.freshReports()
 	var all []time.Duration
 	for _, id := range voters {
@@ -61,7 +61,7 @@ func (n *Node) quorumFsync(lost int) time.Duration {
 // any timeout that covers a write.
 func (n *Node) CommitTime() time.Duration {
 	leader, _ := n.Leader()
-	return commitFsyncs * max(n.fsyncLatencyOf(leader), n.quorumFsync(0))
+	return commitFsyncs * max(n.fsyncLatencyOf(leader), n.quorumFsyncLatency(0))
 }
 
 // raftDiskTime is how long a member's disk may delay its answer to one of raft's messages.

@@ -259,7 +259,7 @@ func TestAPipelineCommitsOnlyWhatArrived(t *testing.T) {
 			func(*process) { id := w.follower().id; w.kill(id); w.start(id) },
 			func(l *process) { w.net.Isolate(string(l.id), w.others(l.id)...) },
 			func(l *process) { _ = l.StepDown(t.Context()) }, // it may fail, which is a fault too
-			func(l *process) { w.net.Lose(string(l.id), string(w.follower().id), 0.1, 1) },
+			func(l *process) { w.net.SetPacketLoss(string(l.id), string(w.follower().id), 0.1, 1) },
 		} {
 			leader := w.leader()
 			ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)

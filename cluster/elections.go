@@ -88,7 +88,7 @@ func (n *Node) electionTimeout() time.Duration {
 	if time.Since(e.leaderLastKnown) < n.silenceLimit() {
 		lost = 1
 	}
-	return lengthenElectionTimeout(n.timers().Election, e.failed, max(n.parts.fsyncLatency(), n.quorumFsync(lost)))
+	return lengthenElectionTimeout(n.timers().Election, e.failed, max(n.parts.fsyncLatency(), n.quorumFsyncLatency(lost)))
 }
 
 // electionTimer decides when raft's election timer must be restarted. A running timer keeps the timeout that it was started with, even if a
@@ -123,7 +123,7 @@ func (t *raftTransport) disturbsElection(rpc raft.RPC) bool {
 	case *raft.RequestPreVoteRequest:
 		n := t.node
 		e, base := n.refreshElection(), n.timers().Election
-		limit := lengthenElectionTimeout(base, e.failed, max(n.parts.fsyncLatency(), n.quorumFsync(0)))
+		limit := lengthenElectionTimeout(base, e.failed, max(n.parts.fsyncLatency(), n.quorumFsyncLatency(0)))
 		again := e.failed == 0 && q.Term > e.term && string(q.ID) == t.candidate
 		return e.open && limit > base && time.Since(e.entered) < limit && !again
 	}

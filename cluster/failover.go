@@ -27,7 +27,7 @@ type failover struct {
 }
 
 func (f *failover) loop(ctx context.Context) error {
-	for n := f.node; pause(ctx, n.probeEvery()/2); {
+	for n := f.node; pause(ctx, n.probeInterval()/2); {
 		switch quiet, silence := f.leaderQuietFor(), n.silenceLimit(); {
 		case quiet > 0 && quiet < silence/2 && time.Since(f.prepared) > prepareEvery:
 			f.prepared = time.Now()
@@ -61,7 +61,7 @@ func (f *failover) leaderQuietFor() time.Duration {
 	}
 	r, err := n.running()
 	link := n.links.peer(f.leader)
-	if err != nil || link == nil || !n.AcrossSites() {
+	if err != nil || link == nil || !n.UsesWANTimers() {
 		return 0
 	}
 	return min(link.quietFor(), time.Since(*link.lastProbeReceived.Load()), n.transport.Load().silent(r))
@@ -104,7 +104,7 @@ func (f *failover) openConnections(ctx context.Context) {
 func (f *failover) isBestCandidate(silence time.Duration) bool {
 	n := f.node
 	standing, err := standingOf(n)
-	if err != nil || !standing.Votes || n.abstains() {
+	if err != nil || !standing.Votes || n.mustNotCampaign() {
 		return false
 	}
 	own, voters, votes := linkReport{Term: n.Term(), Standing: standing, Rank: n.handover.rank()}, len(n.Voters()), 1
@@ -144,7 +144,7 @@ func (n *Node) rpcHeader() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.self), Addr: wire.EncodePeer(n.self, wire.LocalAddr())}
 }
 
-// abstains reports whether this node must not ask for votes now.
-func (n *Node) abstains() bool {
+// mustNotCampaign reports whether this node must not ask for votes now.
+func (n *Node) mustNotCampaign() bool {
 	return n.behind.Load() || n.Leases.unheard.abstains() || n.disk.stuck() != nil || n.links.sidelined.Load()
 }

@@ -76,11 +76,11 @@ func (f Fitness) shouldTakeOverFrom(leader Fitness) bool {
 	return leader.DeviceFails || leader.DiskLatency >= max(slowSync, muchFaster*f.DiskLatency)
 }
 
-// countsForSuccessorOf reports whether this node is healthy enough to be part of the majority behind a new leader, when the given unfit
+// canSupportSuccessorOf reports whether this node is healthy enough to be part of the majority behind a new leader, when the given unfit
 // leader is replaced. The node's HSM device must work, because a new leader needs new connections. The node must also be fitter than the
 // old leader, or have a much faster disk. With an equally slow disk in the majority, every commit would still wait, and a new leader of
 // release 0.4 would time out before it got that node's vote.
-func (f Fitness) countsForSuccessorOf(leader Fitness) bool {
+func (f Fitness) canSupportSuccessorOf(leader Fitness) bool {
 	return !f.DeviceFails && (f.grade() < leader.grade() || muchFaster*f.DiskLatency < leader.DiskLatency)
 }
 
@@ -104,10 +104,10 @@ func (n *Node) MemberFitness() map[NodeID]Fitness {
 	return all
 }
 
-// isShutOut reports whether the network fault is at this node's end. That is the case if no other member reaches this node, or if every
-// link that answers probes is impaired. Like a failing HSM device, such a fault would keep this node from reaching its leader after a
-// restart.
-func (n *Node) isShutOut(own Fitness, reports map[NodeID]linkReport) bool {
+// hasLocalNetworkFault reports whether the network fault is at this node's end. That is the case if no other member reaches this node, or
+// if every link that answers probes is impaired. Like a failing HSM device, such a fault would keep this node from reaching its leader
+// after a restart.
+func (n *Node) hasLocalNetworkFault(own Fitness, reports map[NodeID]linkReport) bool {
 	for _, r := range reports {
 		if _, heard := r.Hears[n.cfg.ID]; heard || r.Distance == unreported {
 			return own.FaultyLinks > 0 && !slices.ContainsFunc(n.Links(), func(l Link) bool { return !l.Impaired && !l.Silent })
@@ -171,8 +171,8 @@ func (p *parts) noteSync(took time.Duration) {
 	}
 }
 
-// noteDeviceStrike records a failed probe of the HSM device, and marks the device as failing if such failures are frequent.
-func (p *parts) noteDeviceStrike() {
+// noteDeviceProbeFailure records a failed probe of the HSM device, and marks the device as failing if such failures are frequent.
+func (p *parts) noteDeviceProbeFailure() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	copy(p.strikes[:], p.strikes[1:])

@@ -17,7 +17,7 @@ func TestAHalfWorkingLinkIsRelayed(t *testing.T) {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	dropLarge := func(n *clustertest.Network, from, to string) { n.DropOver(from, to, 1400) }
+	dropLarge := func(n *clustertest.Network, from, to string) { n.DropPacketsOver(from, to, 1400) }
 	for fault, apply := range map[string]func(n *clustertest.Network, from, to string){
 		"large packets": dropLarge, "dials": (*clustertest.Network).DropDials,
 	} {
@@ -80,8 +80,8 @@ func TestALeaderThatSendsOnlySmallPacketsIsReplaced(t *testing.T) {
 	t.Parallel()
 	inWorld(t, func(_ *testing.T, w *world) {
 		w.acrossSites(threeSites)
-		w.net.DropOver("n1", "n2", 1400)
-		w.net.DropOver("n1", "n3", 1400)
+		w.net.DropPacketsOver("n1", "n2", 1400)
+		w.net.DropPacketsOver("n1", "n3", 1400)
 		w.within(40*time.Second, "another leader", func() bool { return w.nodes["n2"].IsLeader() || w.nodes["n3"].IsLeader() })
 		w.write("n3", "set "+strings.Repeat("x", 20_000), 10*time.Second)
 	})
@@ -121,7 +121,7 @@ func TestASickNodeIsNotChosenAsRelay(t *testing.T) {
 		clustertest.SlowDisk(w.nodes["n2"].storage, 200*time.Millisecond)
 		defer clustertest.SlowDisk(w.nodes["n2"].storage, 0)
 		w.within(time.Minute, "n2 is unfit", func() bool { return !first.MemberFitness()["n2"].Fit() })
-		w.net.DropOver("n1", "n3", 1400)
+		w.net.DropPacketsOver("n1", "n3", 1400)
 		w.within(15*time.Second, "n4 relays", func() bool { return w.via("n1", "n3") == "n4" })
 	})
 }

@@ -110,7 +110,7 @@ func (s *handover) better(ctx context.Context) (fit []NodeID) {
 		return !answers || id == n.cfg.ID
 	})
 	if fitness[n.cfg.ID].DiskSlow && len(others) <= len(voters)/2 {
-		return nil // the election would wait for this disk: see countsForSuccessorOf
+		return nil // the election would wait for this disk: see canSupportSuccessorOf
 	}
 	var mu sync.Mutex
 	found := map[NodeID]candidacy{}
@@ -150,12 +150,12 @@ func (s *handover) relief(own Fitness) (fit []NodeID) {
 		return nil
 	}
 	reports, voters := n.freshReports(), n.Voters()
-	own.DeviceFails = own.DeviceFails || n.isShutOut(own, reports) // the effect on the others is the same
+	own.DeviceFails = own.DeviceFails || n.hasLocalNetworkFault(own, reports) // the effect on the others is the same
 	reports[n.cfg.ID] = linkReport{Fitness: own}
 	for _, id := range voters {
 		r, votes := reports[id], 1
 		for other := range r.Hears {
-			if slices.Contains(voters, other) && reports[other].Fitness.countsForSuccessorOf(own) {
+			if slices.Contains(voters, other) && reports[other].Fitness.canSupportSuccessorOf(own) {
 				votes++
 			}
 		}

@@ -44,7 +44,7 @@ func (h *heartbeats) AppendEntries(
 	// to the cluster (see inquire), and may wait one timeout for a member that is silent. This allowance is not made if the round trip is
 	// too long for the current timers, because it would only make leases and alerts flap.
 	connecting := time.Since(c.began) < 2*timers.Heartbeat && h.node.links.roundTrip(nodeOf(id)) <= Distant
-	if background := timers.acrossSites() || settling || connecting; !heartbeat(q) || !background {
+	if background := timers.isWAN() || settling || connecting; !heartbeat(q) || !background {
 		return h.noteAnswer(c, h.raftTransport.AppendEntries(id, addr, q, r))
 	}
 	h.mu.Lock()

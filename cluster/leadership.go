@@ -116,7 +116,7 @@ func (n *Node) watchLeadership(ctx context.Context) error {
 	r.RegisterObserver(observer)
 	defer r.DeregisterObserver(observer)
 	for {
-		if err := n.fitTimers(); err != nil {
+		if err := n.adjustTimers(); err != nil {
 			return err
 		}
 		n.leadership.Broadcast() // callers need not wait for the barrier below to learn who leads
@@ -155,7 +155,7 @@ func (n *Node) settleTenure(ctx context.Context, r *raft.Raft) {
 	table.Inherit(n.cfg.Floor())
 	table.Withhold(n.Leases.withheld)
 	table.Incumbents(n.Leases.incumbent)
-	table.Lengths(n.Leases.lengths())
+	table.SetLengths(n.Leases.lengths())
 	n.tenure.Store(table)
 	n.log.Info("leading", "term", term)
 }

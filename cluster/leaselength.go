@@ -39,15 +39,15 @@ func (l *Leases) lengths() lease.Lengths {
 		return length
 	}}
 	if l.node.distance() == setFar {
-		all.Agreed = l.allSetFar
+		all.Agreed = l.allPeersHaveWANTimers
 	}
 	return all
 }
 
-// allSetFar reports whether every other member is configured with the WAN() timers. While the state records no lease length, long leases
-// are safe only in that case. Any member could become the next leader while running release 0.3, and would then wait only for the lease
-// length that its own configuration implies.
-func (l *Leases) allSetFar() bool {
+// allPeersHaveWANTimers reports whether every other member is configured with the WAN() timers. While the state records no lease length,
+// long leases are safe only in that case. Any member could become the next leader while running release 0.3, and would then wait only for
+// the lease length that its own configuration implies.
+func (l *Leases) allPeersHaveWANTimers() bool {
 	members := l.cfg.Members()
 	l.node.links.mu.Lock()
 	defer l.node.links.mu.Unlock()

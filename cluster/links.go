@@ -73,7 +73,7 @@ type links struct {
 
 	mu       sync.Mutex
 	peers    map[NodeID]*peerLink
-	unprobed map[raft.ServerID]*route // routes to machines that are not probed yet; see firstRoute
+	unprobed map[raft.ServerID]*route // routes to machines that are not probed yet; see routeToUnprobed
 }
 
 // peerLink is the state of this node's link to one other member. links.mu guards all fields except the atomic ones.
@@ -109,7 +109,7 @@ func (n *Node) Links() []Link {
 		p := l.peers[id]
 		link := Link{To: id, RoundTrip: p.roundTrip, Steady: p.hasEnoughSamples(), Silent: p.quietFor() > silence}
 		link.Impaired = !link.Silent && p.trials.impaired() && !own.DeviceFails && !p.report.Fitness.DeviceFails
-		if _, relays := l.detour(p.route.via, id, silence); relays {
+		if _, relays := l.relayedRoundTrip(p.route.via, id, silence); relays {
 			link.Via = p.route.via
 		}
 		all = append(all, link)
@@ -117,16 +117,16 @@ func (n *Node) Links() []Link {
 	return all
 }
 
-// probeEvery is the time between two probes of a member.
-func (n *Node) probeEvery() time.Duration {
-	if n.AcrossSites() {
+// probeInterval is the time between two probes of a member.
+func (n *Node) probeInterval() time.Duration {
+	if n.UsesWANTimers() {
 		return probePeriod / 2
 	}
 	return probePeriod
 }
 
 // silenceLimit is how long a member may leave probes unanswered before its link counts as cut.
-func (n *Node) silenceLimit() time.Duration { return silentProbes * n.probeEvery() }
+func (n *Node) silenceLimit() time.Duration { return silentProbes * n.probeInterval() }
 
 // loop probes the members periodically, and adjusts routes and timers to the results. Each probe is sent without waiting for the answer to
 // the previous probe. A sudden rise in latency therefore causes only one gap in the answers. It also lets TCP detect a lost packet as soon
@@ -142,10 +142,10 @@ func (l *links) loop(ctx context.Context) error {
 		}
 		l.chooseRoutes(n.silenceLimit())
 		l.sidelined.Store(l.isSidelined())
-		if err := n.fitTimers(); err != nil {
+		if err := n.adjustTimers(); err != nil {
 			return err
 		}
-		if !pause(ctx, n.probeEvery()) {
+		if !pause(ctx, n.probeInterval()) {
 			return nil
 		}
 	}
@@ -159,12 +159,12 @@ func (l *links) syncPeers(members []raft.Server) []*peerLink {
 		if find(members, id).ID != p.server.ID {
 			delete(l.peers, id)
 			l.probes.drop(id)
-			p.trials.replaceKept(nil)
+			p.trials.replaceKeptConn(nil)
 		}
 	}
 	for _, s := range members {
 		if id := nodeOf(s.ID); s.ID != l.node.self && l.peers[id] == nil {
-			now, p := time.Now(), &peerLink{server: s, route: l.firstRoute(s.ID)}
+			now, p := time.Now(), &peerLink{server: s, route: l.routeToUnprobed(s.ID)}
 			delete(l.unprobed, s.ID)
 			p.healthySince = now
 			p.answered.Store(&now)
@@ -218,7 +218,7 @@ func (l *links) isUnreachable(id NodeID) bool {
 	if p == nil || p.quietFor() <= silence {
 		return false
 	}
-	_, relayed := l.detour(p.route.via, id, silence)
+	_, relayed := l.relayedRoundTrip(p.route.via, id, silence)
 	return !relayed
 }
 

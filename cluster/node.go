@@ -265,7 +265,7 @@ func (n *Node) handOver(ctx context.Context) {
 		return
 	}
 	// It spares the others an election, and must not take longer than one.
-	ctx, cancel := context.WithTimeout(ctx, min(n.timers().Heartbeat+commitFsyncs*n.quorumFsync(0), longestHandOver))
+	ctx, cancel := context.WithTimeout(ctx, min(n.timers().Heartbeat+commitFsyncs*n.quorumFsyncLatency(0), longestHandOver))
 	defer cancel()
 	if err := n.StepDown(ctx); err != nil {
 		n.log.Debug("leadership was not handed over", "err", err)

@@ -85,7 +85,7 @@ func TestAFounderLeadsAfterAPowerCutInANewRaftFile(t *testing.T) {
 	must(t, db.Close())
 	content, err := os.ReadFile(path)
 	must(t, err)
-	images := powercut.Images(random, content, 0)
+	images := powercut.PossibleContents(random, content, 0)
 	random.Shuffle(len(images), func(i, j int) { images[i], images[j] = images[j], images[i] })
 	for _, image := range append(images[:5], make([]byte, len(content))) {
 		inWorld(t, func(t *testing.T, w *world) {

@@ -47,7 +47,7 @@ func (n *Node) startRaft(ctx context.Context) (*engine, error) {
 		heard: make(chan raft.RPC), sends: n.sendsTo, term: n.term, refused: n.refusedRaft,
 		undoes: n.members.undoes, trim: n.Eraser.trim, hasCut: n.Eraser.hasCut,
 		mayLead:  func(id raft.ServerID) bool { return n.members.mayLead(n.members.known(), machineIn(id)) },
-		abstains: n.abstains, stuck: n.disk.stuck,
+		abstains: n.mustNotCampaign, stuck: n.disk.stuck,
 	}, stream: stream}
 	e.beats = &heartbeats{raftTransport: e.transport, timers: n.timers}
 	point := &restorePoint{disk: n.disk}

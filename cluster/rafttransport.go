@@ -299,7 +299,7 @@ func (t *raftTransport) RequestVote(id raft.ServerID, addr raft.ServerAddress, q
 	if t.abstains() {
 		return errAbstains
 	}
-	_ = t.node.fitTimers() // in time for the next round, however short this one is; the loops report an error
+	_ = t.node.adjustTimers() // in time for the next round, however short this one is; the loops report an error
 	err := t.untilAlive(func() error { return t.NetworkTransport.RequestVote(id, addr, q, r) })
 	if err == nil {
 		err = t.answered(id, q.Term, r.Term)

@@ -65,7 +65,7 @@ func (n *Node) dialOnward(ctx context.Context, from net.Conn) (net.Conn, error) 
 	if err != nil {
 		return nil, err
 	}
-	addr := n.links.provedAddr(name)
+	addr := n.links.reachableAddr(name)
 	if addr == "" {
 		return nil, fmt.Errorf("%w: %.64q", errNoRelay, name)
 	}
@@ -91,8 +91,8 @@ func readName(from io.Reader) (NodeID, error) {
 	return "", fmt.Errorf("%w: the name is too long", errNoRelay)
 }
 
-// provedAddr returns the address at which a member answers this node directly, or "" if the member does not answer.
-func (l *links) provedAddr(id NodeID) string {
+// reachableAddr returns the address at which a member answers this node directly, or "" if the member does not answer.
+func (l *links) reachableAddr(id NodeID) string {
 	silence := l.node.silenceLimit()
 	l.mu.Lock()
 	defer l.mu.Unlock()

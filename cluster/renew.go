@@ -197,10 +197,10 @@ func (l *Leases) suspect(misses int, err error) {
 func (l *Leases) renew(ctx context.Context, misses int) error {
 	if leader, known := l.node.Leader(); known {
 		l.granter = leader
-	} else if l.granter == "" || l.granter == l.cfg.ID || !l.node.AcrossSites() {
+	} else if l.granter == "" || l.granter == l.cfg.ID || !l.node.UsesWANTimers() {
 		return ErrNoLeader
 	}
-	ctx, cancel := context.WithTimeout(ctx, l.node.answerTime())
+	ctx, cancel := context.WithTimeout(ctx, l.node.answerTimeout())
 	defer cancel()
 	request := l.holder.Renew(l.node.Term, l.cfg.Applied)
 	request.Whole = !l.node.behind.Load()

@@ -86,12 +86,12 @@ func (l *links) chooseRoutes(silence time.Duration) {
 		if silent || impaired {
 			p.healthySince = time.Now()
 		}
-		_, relays := l.detour(via, id, silence)
+		_, relays := l.relayedRoundTrip(via, id, silence)
 		switch {
 		case silent && !relays:
 			via = l.bestRelay(id, via, silence)
 		case impaired:
-			if _, works := l.detour(p.trials.relay, id, silence); works && !relays {
+			if _, works := l.relayedRoundTrip(p.trials.relay, id, silence); works && !relays {
 				via, p.trials.relay = p.trials.relay, ""
 			}
 		case !silent && (!relays || (time.Since(p.healthySince) > returnToDirectAfter && p.trials.failed == 0)):
@@ -110,9 +110,9 @@ func (l *links) chooseRoutes(silence time.Duration) {
 	}
 }
 
-// detour reports whether the member via can currently relay to the member to, and returns the round trip of that relayed path. The caller
-// holds l.mu.
-func (l *links) detour(via, to NodeID, silence time.Duration) (time.Duration, bool) {
+// relayedRoundTrip reports whether the member via can currently relay to the member to, and returns the round trip of that relayed path.
+// The caller holds l.mu.
+func (l *links) relayedRoundTrip(via, to NodeID, silence time.Duration) (time.Duration, bool) {
 	relay := l.peers[via]
 	if relay == nil || via == to || !relay.hasFreshReport(silence) || relay.trials.impaired() {
 		return 0, false
@@ -128,7 +128,7 @@ func (l *links) bestRelay(to, otherwise NodeID, silence time.Duration) NodeID {
 	var shortest time.Duration
 	var fittest Fitness
 	for via, p := range l.peers {
-		took, relays := l.detour(via, to, silence)
+		took, relays := l.relayedRoundTrip(via, to, silence)
 		better := cmp.Or(p.report.Fitness.compare(fittest), cmp.Compare(took, shortest), cmp.Compare(via, best)) < 0
 		if relays && (best == "" || better) {
 			best, shortest, fittest = via, took, p.report.Fitness
@@ -174,12 +174,12 @@ func (l *links) routeTo(to raft.Server) *route {
 	if p := l.peers[nodeOf(to.ID)]; p != nil && p.server.ID == to.ID {
 		return p.route
 	}
-	return l.firstRoute(to.ID)
+	return l.routeToUnprobed(to.ID)
 }
 
-// firstRoute returns the direct route to a machine that this node does not probe yet. A new member is dialed before its first probe, and
-// these early connections must also be closed when the link is cut. The caller holds l.mu.
-func (l *links) firstRoute(id raft.ServerID) *route {
+// routeToUnprobed returns the direct route to a machine that this node does not probe yet. A new member is dialed before its first probe,
+// and these early connections must also be closed when the link is cut. The caller holds l.mu.
+func (l *links) routeToUnprobed(id raft.ServerID) *route {
 	if l.unprobed[id] == nil {
 		l.unprobed[id] = newRoute("")
 	}

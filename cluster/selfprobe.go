@@ -63,7 +63,7 @@ func (n *Node) probeDevice(ctx context.Context) error {
 			if !n.parts.fitness().DeviceFails {
 				n.log.Warn("the HSM has failed a check", "err", l.err, "took", l.took, "losses", losses)
 			}
-			n.parts.noteDeviceStrike()
+			n.parts.noteDeviceProbeFailure()
 		}
 		seen = losses
 	})
@@ -73,7 +73,7 @@ func (n *Node) probeDevice(ctx context.Context) error {
 // probeDisk periodically measures an fsync on the disk that holds raft's storage. Otherwise an idle node would discover a bad disk only
 // when a revocation or an election needs to write to it.
 func (n *Node) probeDisk(ctx context.Context) error {
-	sync := n.disk.syncScratch(n.cfg.DataDir)
+	sync := n.disk.newFsyncProbe(n.cfg.DataDir)
 	if n.cfg.Storage != nil {
 		if sync = n.cfg.Storage.Sync; sync == nil {
 			sync = func() error { return nil }
@@ -93,9 +93,9 @@ func (n *Node) probeDisk(ctx context.Context) error {
 	return nil
 }
 
-// syncScratch returns the disk probe: a function that writes to a scratch file and syncs it. The file is unlinked as soon as it is created.
-// The probe shares no lock with raft's writes.
-func (d *disk) syncScratch(dir string) func() error {
+// newFsyncProbe returns the disk probe: a function that writes to a scratch file and syncs it. The file is unlinked as soon as it is
+// created. The probe shares no lock with raft's writes.
+func (d *disk) newFsyncProbe(dir string) func() error {
 	var scratch *os.File
 	return func() (err error) {
 		if scratch == nil {

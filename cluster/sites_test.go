@@ -52,7 +52,7 @@ func (w *world) acrossSites(layout clustertest.RoundTrips) {
 	w.spread(layout)
 	w.within(time.Minute, "all hold long leases, and n1 leads", func() bool {
 		for _, p := range w.nodes {
-			if p.Leases.Current().Remaining() < 5*time.Second || !p.AcrossSites() {
+			if p.Leases.Current().Remaining() < 5*time.Second || !p.UsesWANTimers() {
 				return false
 			}
 			if p.IsLeader() && p.id != "n1" {
@@ -126,7 +126,7 @@ func TestTheLeaseFollowsTheRoundTrips(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.recordsLength()
 		first := w.form(3)
-		w.never(30*time.Second, "long timers in one site", first.AcrossSites)
+		w.never(30*time.Second, "long timers in one site", first.UsesWANTimers)
 		w.spread(threeSites)
 		w.within(30*time.Second, "a long lease", func() bool { return first.Leases.Current().Remaining() > 5*time.Second })
 		if length, wait := first.Leases.Length(); length != 10*time.Second || wait.Round(time.Second) != 12*time.Second {
@@ -144,7 +144,7 @@ func TestTheLeaseFollowsTheRoundTrips(t *testing.T) {
 				return false
 			}
 			for _, p := range w.nodes {
-				if left := p.Leases.Current().Remaining(); left > 3*time.Second || p.AcrossSites() {
+				if left := p.Leases.Current().Remaining(); left > 3*time.Second || p.UsesWANTimers() {
 					t.Errorf("the state rules out long leases, and %s has %s left, or the long timers", p.id, left)
 				}
 			}
@@ -182,9 +182,9 @@ func TestWithoutARecordedLengthNearSitesKeepTheShortTimers(t *testing.T) {
 		w.tune = func(c *cluster.Config) { c.LeaseLength = func() (lease.Length, uint64) { return lease.Unrecorded, 0 } }
 		w.spread(apart(20))
 		first := w.form(3)
-		w.never(30*time.Second, "long timers at 20 ms", first.AcrossSites)
+		w.never(30*time.Second, "long timers at 20 ms", first.UsesWANTimers)
 		w.spread(clustertest.RoundTrips{{0, 40, 40}, {40, 0, 80}, {40, 80, 0}})
-		w.within(30*time.Second, "long timers, for the round trip between the others", first.AcrossSites)
+		w.within(30*time.Second, "long timers, for the round trip between the others", first.UsesWANTimers)
 	})
 }
 
@@ -301,7 +301,7 @@ func TestLostPacketsCostNoLease(t *testing.T) {
 		by := seed.Rand(t)
 		for from := range 3 {
 			for _, to := range w.others(nth(from)) {
-				w.net.Lose(string(nth(from)), to, 0.1, by.Uint64())
+				w.net.SetPacketLoss(string(nth(from)), to, 0.1, by.Uint64())
 			}
 		}
 		time.Sleep(2 * time.Minute)

@@ -84,7 +84,7 @@ func TestSlowDisksElectALeader(t *testing.T) {
 					leader := w.servedAfter(term, c.limit, w.othersOf("n1")...)
 					t.Logf("served after %s and %d terms", time.Since(began), leader.Term()-term)
 					w.propose(leader, "set x")
-					if leader.AcrossSites() != c.sites || !c.sites && leader.Leases.Current().Remaining() > 3*time.Second {
+					if leader.UsesWANTimers() != c.sites || !c.sites && leader.Leases.Current().Remaining() > 3*time.Second {
 						t.Error("slow disks have changed the lease, or look like distance")
 					}
 				})
@@ -110,7 +110,7 @@ func TestFailedElectionsLengthenTheTimeoutForAWhile(t *testing.T) {
 				return candidate.ElectionTimeout() == seconds*time.Second
 			})
 		}
-		if candidate.AcrossSites() {
+		if candidate.UsesWANTimers() {
 			t.Error("failed elections look like distance")
 		}
 		voter.stop()

@@ -39,7 +39,7 @@ func WAN() Timers {
 	}
 }
 
-func (t Timers) acrossSites() bool { return t.Heartbeat > LAN().Heartbeat }
+func (t Timers) isWAN() bool { return t.Heartbeat > LAN().Heartbeat }
 
 // distance is one node's view of how far apart the cluster's nodes are. It comes from the node's configuration or from its measured round
 // trips. When nodes disagree, the largest value is used.
@@ -65,7 +65,7 @@ const (
 // distance returns the distance that this node's own setting or measurements give.
 func (n *Node) distance() distance {
 	switch set := n.cfg.Timers; {
-	case set.acrossSites():
+	case set.isWAN():
 		return setFar
 	case set != Timers{}:
 		return near
@@ -104,8 +104,8 @@ func (n *Node) largestDistance() (distance, NodeID) {
 	return largest, by
 }
 
-// AcrossSites reports whether this node currently uses the longer timers that are meant for a cluster that spans several sites.
-func (n *Node) AcrossSites() bool { return n.timers().acrossSites() }
+// UsesWANTimers reports whether this node currently uses the longer timers that are meant for a cluster that spans several sites.
+func (n *Node) UsesWANTimers() bool { return n.timers().isWAN() }
 
 // timers returns the configured timers or, if none are configured, the timers that suit the distance between the nodes. It does not allow
 // for slow disks or failed elections; raftTimers does.
@@ -122,14 +122,14 @@ func (n *Node) timers() Timers {
 // connectTime bounds the wait for a connection to a node.
 func (n *Node) connectTime() time.Duration { return min(4*n.timers().Heartbeat, handshakeTimeout) }
 
-// answerTime is the timeout for a call that the other node answers immediately, such as a lease grant or a fence. It is less than a quarter
-// of the lease length, so that a lost message makes only one renewal fail, and the lease does not expire.
-func (n *Node) answerTime() time.Duration { return n.eighthOfLease() * 3 / 2 }
+// answerTimeout is the timeout for a call that the other node answers immediately, such as a lease grant or a fence. It is less than a
+// quarter of the lease length, so that a lost message makes only one renewal fail, and the lease does not expire.
+func (n *Node) answerTimeout() time.Duration { return n.eighthOfLease() * 3 / 2 }
 
 // eighthOfLease returns an eighth of the length of a serving lease. It assumes long leases if this node uses the timers for several sites,
 // and short leases otherwise.
 func (n *Node) eighthOfLease() time.Duration {
-	if n.AcrossSites() {
+	if n.UsesWANTimers() {
 		return n.cfg.Lease.Of(lease.Long) / 8
 	}
 	return n.cfg.Lease.Period()
@@ -156,10 +156,10 @@ func (n *Node) raftTimers() Timers {
 	return t
 }
 
-// fitTimers chooses the LAN or WAN timers from the distances that the members report, and passes them to raft. It works without a leader.
-// It also chooses the WAN timers if the replicated state records long leases, so that a restarted node need not measure the round trips
-// first.
-func (n *Node) fitTimers() error {
+// adjustTimers chooses the LAN or WAN timers from the distances that the members report, and passes them to raft. It works without a
+// leader. It also chooses the WAN timers if the replicated state records long leases, so that a restarted node need not measure the round
+// trips first.
+func (n *Node) adjustTimers() error {
 	n.fitting.Lock()
 	defer n.fitting.Unlock()
 	extent, _ := n.largestDistance()

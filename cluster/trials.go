@@ -52,8 +52,8 @@ type trials struct {
 
 func (t *trials) impaired() bool { return t.failed >= impairedRounds }
 
-// replaceKept closes the connection that is kept open for trials, if any, and keeps conn instead. conn may be nil.
-func (t *trials) replaceKept(conn *pool) {
+// replaceKeptConn closes the connection that is kept open for trials, if any, and keeps conn instead. conn may be nil.
+func (t *trials) replaceKeptConn(conn *pool) {
 	if t.kept != nil {
 		t.kept.close()
 	}
@@ -79,26 +79,26 @@ func (l *links) startTrials(ctx context.Context, p *peerLink, running *sync.Wait
 		if t.failed > 1 {
 			addr = ""
 		}
-		running.Go(func() { l.tryNew(ctx, p, addr) })
+		running.Go(func() { l.runNewConnTrial(ctx, p, addr) })
 	}
 	if kept, size := t.kept, jumboBytes; kept != nil {
 		if p.roundTrip > Distant {
 			size = frameBytes
 		}
-		running.Go(func() { l.tryKept(ctx, p, kept, size) })
+		running.Go(func() { l.runKeptConnTrial(ctx, p, kept, size) })
 	}
 	id := nodeOf(p.server.ID)
-	if _, relayed := l.detour(p.route.via, id, silence); t.failed >= relayRounds && !relayed {
+	if _, relayed := l.relayedRoundTrip(p.route.via, id, silence); t.failed >= relayRounds && !relayed {
 		if via := l.bestRelay(id, "", silence); via != "" {
 			running.Go(func() { l.tryRelay(ctx, p, via) })
 		}
 	}
 }
 
-// tryNew runs a trial on a new connection. It dials addr, or all of the member's addresses if addr is empty.
-func (l *links) tryNew(ctx context.Context, p *peerLink, addr string) {
+// runNewConnTrial runs a trial on a new connection. It dials addr, or all of the member's addresses if addr is empty.
+func (l *links) runNewConnTrial(ctx context.Context, p *peerLink, addr string) {
 	n := l.node
-	conn := trialConn(func(ctx context.Context, to raft.Server) (net.Conn, error) {
+	conn := newTrialPool(func(ctx context.Context, to raft.Server) (net.Conn, error) {
 		if addr == "" {
 			return n.dialDirect(ctx, protoNode, to)
 		}
@@ -112,11 +112,11 @@ func (l *links) tryNew(ctx context.Context, p *peerLink, addr string) {
 		return
 	}
 	t := &p.trials
-	t.replaceKept(conn)
+	t.replaceKeptConn(conn)
 	t.opened, t.failed, t.stalled, t.relay = time.Now(), 0, 0, ""
 }
 
-func (l *links) tryKept(ctx context.Context, p *peerLink, conn *pool, size int) {
+func (l *links) runKeptConnTrial(ctx context.Context, p *peerLink, conn *pool, size int) {
 	passed := l.runTrial(ctx, p, conn, size)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -126,7 +126,7 @@ func (l *links) tryKept(ctx context.Context, p *peerLink, conn *pool, size int) 
 	case passed:
 		t.failed, t.stalled = 0, 0
 	case t.kept == conn:
-		t.replaceKept(nil) // close the failed connection, or gRPC would keep redialling it
+		t.replaceKeptConn(nil) // close the failed connection, or gRPC would keep redialling it
 		t.opened = time.Time{}
 	}
 }
@@ -135,7 +135,7 @@ func (l *links) tryKept(ctx context.Context, p *peerLink, conn *pool, size int) 
 // node instead of the network, such as a lost HSM. No relay helps then, and changing the route would close the only connections that still
 // work.
 func (l *links) tryRelay(ctx context.Context, p *peerLink, via NodeID) {
-	conn := trialConn(func(ctx context.Context, to raft.Server) (net.Conn, error) {
+	conn := newTrialPool(func(ctx context.Context, to raft.Server) (net.Conn, error) {
 		return l.node.dialThrough(ctx, newRoute(via), protoNode, to)
 	})
 	defer conn.close()
@@ -147,7 +147,7 @@ func (l *links) tryRelay(ctx context.Context, p *peerLink, via NodeID) {
 	}
 }
 
-func trialConn(dial func(context.Context, raft.Server) (net.Conn, error)) *pool {
+func newTrialPool(dial func(context.Context, raft.Server) (net.Conn, error)) *pool {
 	return newPool(dial, func() time.Duration { return handshakeTimeout })
 }
 
@@ -196,7 +196,7 @@ func (l *links) endTrials() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, p := range l.peers {
-		p.trials.replaceKept(nil)
+		p.trials.replaceKeptConn(nil)
 	}
 }
 

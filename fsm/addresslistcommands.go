@@ -58,8 +58,8 @@ func (c ChangeAddressList) Loosens() bool { return c.Remove == c.Kind.Deny }
 
 func (c ChangeAddressList) urgent() bool { return !c.Loosens() && !c.Delete }
 
-// openList validates a command's arguments, and returns a copy of the named list, or a new list if none has that name.
-func (x *execution) openList(name string, kind ListKind, addresses []string, maxAddresses int) (AddressList, error) {
+// prepareAddressList validates a command's arguments, and returns a copy of the named list, or a new list if none has that name.
+func (x *execution) prepareAddressList(name string, kind ListKind, addresses []string, maxAddresses int) (AddressList, error) {
 	l := cmp.Or(x.state.AddressLists().Get(name), &AddressList{Name: name, Kind: kind, Created: x.index})
 	switch {
 	case ValidKeyName(name) != nil:
@@ -102,7 +102,7 @@ func (s *State) addAddress(name string, staged bool, address string) {
 
 func (c StageAddresses) apply(x *execution) error {
 	s := x.state
-	l, err := x.openList(c.Name, c.Kind, c.Addresses, MaxStagedAddresses)
+	l, err := x.prepareAddressList(c.Name, c.Kind, c.Addresses, MaxStagedAddresses)
 	if err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func listSubject(name string) string { return "address-list/" + name }
 
 func (c ChangeAddressList) apply(x *execution) error {
 	s := x.state
-	l, err := x.openList(c.Name, c.Kind, c.Addresses, MaxChangedAddresses)
+	l, err := x.prepareAddressList(c.Name, c.Kind, c.Addresses, MaxChangedAddresses)
 	if err = cmp.Or(err, ValidReason(c.Reason)); err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func TestListsDecideWhomAWalletPays(t *testing.T) {
 
 	for _, c := range []fsm.ChangeAddressList{denies(cold), undo(allows(shop))} {
 		r, events := x.apply(c)
-		if r.Barrier != r.Index || x.m.State().Wallets().Of("hot").LastRestricted() != r.Index || len(events[0].Command) == 0 {
+		if r.Barrier != r.Index || x.m.State().Wallets().Of("hot").LastRestrictionIndex() != r.Index || len(events[0].Command) == 0 {
 			t.Errorf("%+v is no restriction: %+v", c, r)
 		}
 	}

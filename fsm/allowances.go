@@ -56,9 +56,9 @@ func (ws Wallets) Allowances(name KeyName) []*Allowance {
 	return recordsOfWallet(ws.state.allowances, name)
 }
 
-// InUnits returns the allowance's amount for display, with the token's symbol. The symbol and the number of decimals come from the wallet's
-// rules.
-func (a *Allowance) InUnits(w *Wallet) (amount Decimal, symbol string) {
+// DisplayAmount returns the allowance's amount for display, with the token's symbol. The symbol and the number of decimals come from the
+// wallet's rules.
+func (a *Allowance) DisplayAmount(w *Wallet) (amount Decimal, symbol string) {
 	asset, _ := w.chain(a.ChainID).asset(a.Token)
 	return decimalOf(a.Amount.Int(), asset.Decimals), asset.Symbol
 }
@@ -109,14 +109,14 @@ func (c *SignTransfer) changeAllowances(s *State) {
 		if p.Allowance != NoAllowance {
 			c.recordAllowance(s, p)
 		} else if owner := c.Transfer.Owner(); owner != "" && s.FeatureLevel() >= WayOutLevel {
-			c.sweepAllowance(s, owner, p)
+			c.deductFromAllowance(s, owner, p)
 		}
 	}
 }
 
-// sweepAllowance handles a payment in which the sender withdraws tokens from owner, another address of the same wallet. It subtracts the
-// payment from the allowance that owner gave to the sender.
-func (c *SignTransfer) sweepAllowance(s *State, owner string, p Payment) {
+// deductFromAllowance handles a payment in which the sender withdraws tokens from owner, another address of the same wallet. It subtracts
+// the payment from the allowance that owner gave to the sender.
+func (c *SignTransfer) deductFromAllowance(s *State, owner string, p Payment) {
 	a := Allowance{Wallet: c.Name, ChainID: c.Transfer.ChainID, Owner: owner, Token: p.Token, Spender: c.Transfer.From}
 	was, open := s.allowances.Get(a.id())
 	if !open {

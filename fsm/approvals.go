@@ -89,7 +89,7 @@ func (a Approval) valid(ofClass bool) error {
 			return err
 		}
 	}
-	return a.validPasskeys()
+	return a.checkPasskeys()
 }
 
 func approvalOf(all []Approval, operation string) Approval {
@@ -247,7 +247,7 @@ func (as Approvals) Counted(r *ChangeRequest, a Approval) (people []Who) {
 			people, keys[key] = append(people, m.Who), true
 		}
 	}
-	return append(people, as.countedByPasskey(r, a, people)...)
+	return append(people, as.passkeyApprovers(r, a, people)...)
 }
 
 // Approved reports whether every rule of a request has its quorum.
@@ -293,7 +293,7 @@ func (c RequireApproval) apply(x *execution) error {
 	rule, was := c.Rule.normal(), x.state.Approvals().Rule(c.Rule.Operation)
 	checked := rule
 	checked.Quorum = max(rule.Quorum, 1)
-	if err := cmp.Or(checked.valid(false), rule.validPasskeys(), ValidReason(c.Reason), rule.attainable(x)); err != nil {
+	if err := cmp.Or(checked.valid(false), rule.checkPasskeys(), ValidReason(c.Reason), rule.attainable(x)); err != nil {
 		return err
 	}
 	rules := slices.DeleteFunc(slices.Clone(x.state.cluster.Approvals), func(a Approval) bool { return a.Operation == rule.Operation })

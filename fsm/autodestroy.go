@@ -9,7 +9,7 @@ import (
 // automatically some time after it is finished, which means that no data needs it any more.
 func (k *Key) isRetiredByClass(c *Class, v *KeyVersion) bool {
 	inService := v.State > StatePreActive && v.State < StateDestroyScheduled
-	if !inService && (!v.DestructionInterrupted() || v.keptIn(c) != nil) {
+	if !inService && (!v.DestructionInterrupted() || v.keepEvidence(c) != nil) {
 		return false
 	}
 	mayHaveCertificates := k.Issues != "" && v.IssuedUntil.IsZero()
@@ -62,10 +62,10 @@ func (k *Key) mayBeInCloud(v *KeyVersion) bool {
 	return inCloud || !recorded || len(k.Copies) == MaxCopies
 }
 
-// demandForAutoDestroy requires the approvals for destroying keys when a class with auto_destroy is created. They must be given now,
+// demandAutoDestroyApprovals requires the approvals for destroying keys when a class with auto_destroy is created. They must be given now,
 // because the class later destroys versions without asking. Even a new class can affect applications: if it reuses the name of a deleted
 // class, they may already be allowed to create keys in it.
-func (c Class) demandForAutoDestroy(x *execution) error {
+func (c Class) demandAutoDestroyApprovals(x *execution) error {
 	if c.AutoDestroy == 0 || !x.state.keepsVersions() {
 		return nil
 	}
@@ -81,19 +81,19 @@ func (k Key) retire(x *execution, n Version) error {
 	class := x.state.Classes().Record(k.Class)
 	order := ChangeKey{Name: k.Name, Version: n, Action: ActionDeactivate, Reason: "auto_destroy of class " + class.Name, IfFinished: true}
 	if _, applies := targetOf(order, *k.VersionRecord(n)); applies {
-		order.changeUnderOwnAction(x, k)
+		order.applyScheduledChange(x, k)
 		k, _ = x.state.Key(k.Name)
 	}
 	order.Action = ActionDestroy
 	order.After = class.MinDestroyWait
-	order.changeUnderOwnAction(x, k)
+	order.applyScheduledChange(x, k)
 	return nil
 }
 
-// restartPeriods restarts all waiting periods that end in an automatic switch to a new key version, or in an automatic destruction. These
-// periods are meant to give users time to react. It is called when the cluster cannot tell for how much of that time it was available to
-// them.
-func (x *execution) restartPeriods() {
+// restartWaitingPeriods restarts all waiting periods that end in an automatic switch to a new key version, or in an automatic destruction.
+// These periods are meant to give users time to react. It is called when the cluster cannot tell for how much of that time it was available
+// to them.
+func (x *execution) restartWaitingPeriods() {
 	if x.state.FeatureLevel() < FinishedLevel {
 		return
 	}

@@ -22,9 +22,9 @@ func (a *ForeignAuthority) CanBindByName(next ForeignAuthority) bool {
 		p.SubjectClaim == p.IdentityClaim && p.SubjectClaim != was.SubjectClaim
 }
 
-// AdmitsBindingByName returns a refusal if the cluster's feature level is too low to switch an identity provider to identifying accounts by
-// name. Admits makes the same kind of check for a whole command.
-func (s *State) AdmitsBindingByName() Result {
+// CheckBindByNameLevel returns a refusal if the cluster's feature level is too low to switch an identity provider to identifying accounts
+// by name. Admits makes the same kind of check for a whole command.
+func (s *State) CheckBindByNameLevel() Result {
 	return s.Requires(bindByNameLevel, "changing a provider to binding by name")
 }
 

@@ -20,7 +20,7 @@ func reinstalled(t *testing.T) (s *stage, first, second caller) {
 	s.must(boundBy("uid"))
 	first, second = s.login(s.opening("1", "web", "a")), s.login(s.opening("2", "web", "b"))
 	s.turnsDown(boundBy("sub"), fsm.CodeExists, "choose another name")
-	if s.m.State().AdmitsBindingByName().Code != fsm.CodeUnsupported {
+	if s.m.State().CheckBindByNameLevel().Code != fsm.CodeUnsupported {
 		t.Error("level 2 admits the change")
 	}
 	s.raiseTo(3)

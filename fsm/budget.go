@@ -189,7 +189,7 @@ type UsedVersion struct {
 	// RewrappedAt is when a ciphertext of the replaced version was last rewrapped; 0: not since the last report.
 	RewrappedAt Time `cbor:"7,keyasint,omitempty" level:"6"`
 	// Searched reports that a search through several versions found none, and had to leave this one out because of its state.
-	// Nodes report that as Asked below KeptLevel, and where it holds a destruction: see Schedule.ReportOf.
+	// Nodes report that as Asked below KeptLevel, and where it holds a destruction: see Schedule.BuildRefusalReport.
 	Searched bool `cbor:"8,keyasint,omitempty" level:"6"`
 	// By made the latest call of a replaced or stopped version; empty: that is not known.
 	By Actor `cbor:"9,keyasint,omitempty" level:"6"`

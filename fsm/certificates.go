@@ -88,7 +88,7 @@ func (c RecordCertificate) admit(x *execution, token *warrant.Terms) error {
 		return invalid("certificates need approval, and this one starts more than %s ahead of the cluster's time: "+
 			"check the clocks of the client and the nodes (conclave status)", RequestHorizon)
 	}
-	return x.demandForCredential(token != nil || !c.renews(x), WhoOf(c.holder(x.state)).Alike)
+	return x.requireCredentialApprovals(token != nil || !c.renews(x), WhoOf(c.holder(x.state)).Alike)
 }
 
 // extension is by how much the certificate may outlast MaxCertificateLife.

@@ -89,7 +89,7 @@ func (c ChangeKey) apply(x *execution) error {
 	if c.Action == ActionCancelDestroy {
 		cancelled, _ := x.state.Key(k.Name)
 		for _, n := range fit {
-			cancelled.keepCancelled(x, n)
+			cancelled.keepAfterCancelledDestroy(x, n)
 		}
 	}
 	if c.meaning() == ActionCompromise && slices.ContainsFunc(fit, k.theftReaches) {
@@ -180,7 +180,7 @@ func (c ChangeKey) change(x *execution, k Key, fit []Version) {
 		if c.meaning() == ActionDeactivate && x.state.FeatureLevel() >= deactivationMarkLevel {
 			k.Versions[i].DeactivatedByCommand = true
 		}
-		protection := c.settleWait(x, &k, &k.Versions[i])
+		protection := c.updateDestructionWait(x, &k, &k.Versions[i])
 		if c.Action == ActionActivate && v.Version > k.Primary {
 			k.makePrimary(x, v.Version)
 		}
@@ -315,7 +315,7 @@ func (c ChangeKey) checkReason(x *execution) (ChangeKey, error) {
 // demand: what takes a right away in an emergency needs nobody's approval; what cannot be undone, or gives back, may.
 func (c ChangeKey) demand(x *execution, k Key) error {
 	c.Action = c.meaning()
-	return cmp.Or(x.demandAll(k.Class, append(x.state.Concerned(c).Also, c.Action)), c.demandEmptyConfirmation(x, k))
+	return cmp.Or(x.demandAll(k.Class, append(x.state.Concerned(c).Also, c.Action)), c.requireEmptyWalletApproval(x, k))
 }
 
 // concerns: a waiting version puts a suspended key into use again. That is refused (mayActivate), unless the suspended version was reported stolen.

@@ -126,7 +126,7 @@ func (x *execution) approved() error {
 		return r.By == next.By && r.With == next.With && r.Open(x.state.now) && bytes.Equal(r.Command, next.Command)
 	})
 	if i < 0 {
-		next.WayOut, next.Warnings = x.asksForWayOut(), warningsOf(x.entry.Command)
+		next.WayOut, next.Warnings = x.requestsFundProtection(), warningsOf(x.entry.Command)
 		return next.open(x, all)
 	}
 	r := all[i]
@@ -301,7 +301,7 @@ func (r *ChangeRequest) open(x *execution, all []*ChangeRequest) error {
 	if on := x.state.Concerned(x.entry.Command); on.Name != "" {
 		detail += " key=" + string(on.Name)
 	}
-	page := x.state.Passkeys().RequestPage(r.ID())
+	page := x.state.Passkeys().RequestPageURL(r.ID())
 	if page != "" {
 		page = " page=" + page
 	}
@@ -381,7 +381,7 @@ func (c DecideRequest) apply(x *execution) error {
 	switch {
 	case r != nil && c.Approve && WhoOf(who).samePerson(WhoOf(r.By)):
 		return refuse(CodeDenied, "you cannot approve your own request, in any role")
-	case r == nil || who != r.By && !as.MayDecide(r, who, shown) && (c.Passkey == nil || len(as.DecidingPasskeys(r, who)) == 0):
+	case r == nil || who != r.By && !as.MayDecide(r, who, shown) && (c.Passkey == nil || len(as.EligiblePasskeys(r, who)) == 0):
 		return refuse(CodeDenied, "there is no such request, or you are not among its approvers with this credential; see conclave request list")
 	case r.Ended != "":
 		return refuse(CodeConflict, "request %s is closed: it was %s", r.ID(), r.Ended)

@@ -89,7 +89,7 @@ func (c CreateClass) apply(x *execution) error {
 	if err := class.attainable(x, Class{}); err != nil {
 		return err
 	}
-	if err := class.demandForAutoDestroy(x); err != nil {
+	if err := class.demandAutoDestroyApprovals(x); err != nil {
 		return err
 	}
 	class.CreatedAt, class.Revision = x.state.now, x.index
@@ -141,7 +141,7 @@ func (c UpdateClass) apply(x *execution) error {
 	is.put(x, was)
 	x.emit(Event{Subject: classSubject(is.Name), Reason: c.Reason, Detail: is.told(was)})
 	if longer(was.DataLifetime, is.DataLifetime) {
-		x.keepOutlived(func(yield func(*Key) bool) { x.state.Classes().keys(is.Name, yield) })
+		x.keepVersionsReadLate(func(yield func(*Key) bool) { x.state.Classes().keys(is.Name, yield) })
 	}
 	return nil
 }
@@ -371,7 +371,7 @@ func (c SetKeyClass) apply(x *execution) error {
 	if err := x.need("", is.Approval(DeedOf(CreateKey{}).Approval)); err != nil { // else a key is made in another class, and moved
 		return err
 	}
-	if err := x.demandForMoveUnderSignOff(was, is); err != nil {
+	if err := x.requireClassMoveApprovals(was, is); err != nil {
 		return err
 	}
 	if is.HardwareOnly && k.hasImportedSecret() {
@@ -398,7 +398,7 @@ func (c SetKeyClass) apply(x *execution) error {
 		Detail: strings.TrimSpace("from="+was.Name+" class="+is.Name+" "+is.told(was)) + left,
 	})
 	if longer(was.DataLifetime, is.DataLifetime) {
-		x.keepOutlived(func(yield func(*Key) bool) { yield(&k) })
+		x.keepVersionsReadLate(func(yield func(*Key) bool) { yield(&k) })
 	}
 	return nil
 }
@@ -452,7 +452,7 @@ func (c Class) breaks(s *State, k *Key, now Time) []ClassEffect {
 				add(v.Version, "hardware_only", why)
 			}
 		}
-		if kind := k.Kind(); kind.HandedOut() && !c.Export {
+		if kind := k.Kind(); kind.HasFetchableSecret() && !c.Export {
 			add(v.Version, "export", "it is "+kind.Noun+", which is handed out to clients")
 		}
 		if end := v.ActivatedAt.Add(c.OriginatorPeriod); c.OriginatorPeriod != 0 && !k.renews() && k.Kind().ClassPeriods &&
@@ -531,10 +531,10 @@ func (c Class) follows(s *State, k *Key, now Time) []ClassEffect {
 		if kept(v.Version) && s.Schedule().Kept(k, v) == nil {
 			why := "it was read after this data lifetime would have ended, so it would be kept"
 			all = append(all, ClassEffect{Key: k.Name, Version: v.Version, Control: "data_lifetime", Why: why, Keeps: true})
-		} else if s.Schedule().Kept(k, v) != nil && v.keptIn(&c) == nil {
+		} else if s.Schedule().Kept(k, v) != nil && v.keepEvidence(&c) == nil {
 			why := "it is kept for a late read, which this data lifetime covers, so it is released and can be destroyed"
 			all = append(all, ClassEffect{Key: k.Name, Version: v.Version, Control: "data_lifetime", Why: why, Releases: true})
-		} else if f := s.Schedule().finishIn(&c, k, v); f.Reached(now) && !s.Schedule().Finish(k, v).Reached(now) {
+		} else if f := s.Schedule().finishUnderClass(&c, k, v); f.Reached(now) && !s.Schedule().Finish(k, v).Reached(now) {
 			why := "its data lifetime ended at " + stamp(f.At) + ", so it counts as finished, and can be destroyed"
 			all = append(all, ClassEffect{Key: k.Name, Version: v.Version, Control: "data_lifetime", Why: why})
 		}

@@ -73,21 +73,21 @@ var controls = [...]Control{
 	{"rotate_every", RotatesKeys, withReason, DueRotate,
 		periodScale("rotation period", func(c Class) time.Duration { return c.RotateEvery }, longer)},
 	{"rotate_uses", RotatesKeys, withReason, DueUses,
-		scaleOf(func(c Class) uint64 { return c.RotateUses }, longer)},
+		newScale(func(c Class) uint64 { return c.RotateUses }, longer)},
 	{"certificate_life", StopsCallers, withReason, 0,
-		periodScale("certificate lifetime", Class.LongestCertificate, periodAbove)},
+		periodScale("certificate lifetime", Class.LongestCertificate, isPeriodLonger)},
 	{"budget", StopsCallers, withReason, 0,
-		scaleOf(func(c Class) Budget { return c.Budget }, Budget.lower)},
+		newScale(func(c Class) Budget { return c.Budget }, Budget.lower)},
 	{"min_destroy_wait", harmless, withApproval, 0,
-		periodScale(ownBounds, func(c Class) time.Duration { return c.MinDestroyWait }, periodBelow)},
+		periodScale(ownBounds, func(c Class) time.Duration { return c.MinDestroyWait }, isPeriodShorter)},
 	{"protect_in_use", harmless, withApproval, 0,
-		periodScale("protection of versions in use", func(c Class) time.Duration { return c.ProtectInUse }, periodBelow)},
+		periodScale("protection of versions in use", func(c Class) time.Duration { return c.ProtectInUse }, isPeriodShorter)},
 	{"data_lifetime", DestroysVersions, withApproval, 0,
 		lifetimeScale("data lifetime", func(c Class) time.Duration { return c.DataLifetime })},
 	{"auto_destroy", DeactivatesVersions | DestroysVersions, withApproval, DueRetire,
 		lifetimeScale("time before an automatic destruction", func(c Class) time.Duration { return c.AutoDestroy })},
 	{"publish_before", RotatesKeys, withReason, DueWithdraw,
-		periodScale("time of publication", func(c Class) time.Duration { return c.PublishBefore }, periodBelow)},
+		periodScale("time of publication", func(c Class) time.Duration { return c.PublishBefore }, isPeriodShorter)},
 	{"approvals", StopsCallers, withApproval, 0, scale{
 		value: func(c Class) string { return approvalsText(c.Approvals) },
 		lower: lowerApprovals,
@@ -103,7 +103,7 @@ var controls = [...]Control{
 	{"decrypt_while_suspended", StopsCallers, withApproval, 0,
 		permissionScale(func(c Class) bool { return c.DecryptWhileSuspended })},
 	{"decrypt_without_quorum", StopsCallers, withApproval, 0,
-		periodScale(ownBounds, func(c Class) time.Duration { return c.DecryptWithoutQuorum }, periodAbove)},
+		periodScale(ownBounds, func(c Class) time.Duration { return c.DecryptWithoutQuorum }, isPeriodLonger)},
 	{"decrypt_without_quorum_for", StopsCallers, withApproval, 0, scale{
 		value: func(c Class) string { return joined(c.DecryptWithoutQuorumFor) },
 		lower: func(is, was Class) bool { return len(is.newlyNamed(was)) > 0 },
@@ -133,8 +133,9 @@ func (c Control) IsPeriod() bool { return c.period != nil }
 // Level returns the feature level that introduced the control. The level is read from the tag of the control's field in Class.
 func (c Control) Level() uint32 { return max(fieldLevel(c.field()), oldestLevel) }
 
-// AddedLater reports whether the control was introduced after the oldest feature level. If so, some releases do not know the control.
-func (c Control) AddedLater() bool { return c.Level() > oldestLevel }
+// IsNewerThanOldestLevel reports whether the control was introduced after the oldest feature level. If so, some releases do not know the
+// control.
+func (c Control) IsNewerThanOldestLevel() bool { return c.Level() > oldestLevel }
 
 // field returns the field of Class that stores the control, or the zero value for an unknown control.
 func (c Control) field() reflect.StructField {
@@ -185,7 +186,7 @@ func (s scale) isTightened(is, was Class) bool {
 	return s.lower(was, is)
 }
 
-func scaleOf[T comparable](of func(Class) T, lower func(is, was T) bool) scale {
+func newScale[T comparable](of func(Class) T, lower func(is, was T) bool) scale {
 	return scale{
 		value: func(c Class) string { return fmt.Sprint(of(c)) },
 		lower: func(is, was Class) bool { return lower(of(is), of(was)) },
@@ -194,20 +195,20 @@ func scaleOf[T comparable](of func(Class) T, lower func(is, was T) bool) scale {
 
 // requirementScale returns the scale of a boolean control that is lower when it is off.
 func requirementScale(of func(Class) bool) scale {
-	return scaleOf(of, func(is, was bool) bool { return was && !is })
+	return newScale(of, func(is, was bool) bool { return was && !is })
 }
 
 // permissionScale returns the scale of a boolean control that is lower when it is on.
 func permissionScale(of func(Class) bool) scale {
-	return scaleOf(of, func(is, was bool) bool { return is && !was })
+	return newScale(of, func(is, was bool) bool { return is && !was })
 }
 
 func modeScale[M ~string](of func(Class) M, rank func(M) int) scale {
-	return scaleOf(of, func(is, was M) bool { return rank(is) < rank(was) })
+	return newScale(of, func(is, was M) bool { return rank(is) < rank(was) })
 }
 
 func periodScale(noun string, of func(Class) time.Duration, lower func(is, was time.Duration) bool) scale {
-	s := scaleOf(of, lower)
+	s := newScale(of, lower)
 	s.period = of
 	s.noun = noun
 	return s
@@ -222,7 +223,7 @@ func lifetimeScale(noun string, of func(Class) time.Duration) scale {
 	return s
 }
 
-// periodBelow and periodAbove compare two periods for a control in which zero means no time at all. If zero means "forever", use the
+// isPeriodShorter and isPeriodLonger compare two periods for a control in which zero means no time at all. If zero means "forever", use the
 // function longer instead.
-func periodBelow(is, was time.Duration) bool { return is < was }
-func periodAbove(is, was time.Duration) bool { return is > was }
+func isPeriodShorter(is, was time.Duration) bool { return is < was }
+func isPeriodLonger(is, was time.Duration) bool  { return is > was }

@@ -22,7 +22,7 @@ func (c ConfirmClock) apply(x *execution) error {
 		return err
 	}
 	x.state.cluster.Kept = KeptTime{Index: x.index, Time: x.entry.Time}
-	x.restartPeriods()
+	x.restartWaitingPeriods()
 	x.emit(Event{Subject: clusterSubject, SubjectID: x.state.cluster.ID, Reason: c.Reason, Detail: "clock=" + stamp(x.entry.Time)})
 	return nil
 }

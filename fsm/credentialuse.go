@@ -20,7 +20,7 @@ const authorityPrefix = "authority/"
 // affects access. It is stored separately from the credential's own record, because any change to that record makes nodes drop their cached
 // access decisions.
 type CredentialUse struct {
-	// ID identifies the certificate, token or external CA whose use is recorded; see State.UseID.
+	// ID identifies the certificate, token or external CA whose use is recorded; see State.UsageRecordID.
 	ID string `cbor:"1,keyasint,omitempty" level:"5"`
 	// Machines lists the addresses that presented the credential, most recent first. At most MaxClientAddresses are kept.
 	Machines []ClientMachine `cbor:"2,keyasint,omitempty" level:"5"`
@@ -55,7 +55,7 @@ func (u CredentialUse) Machine(address string) ClientMachine {
 	return ClientMachine{}
 }
 
-// CredentialUse returns the usage record with the given id (see UseID). If no use has been recorded, it returns an empty record.
+// CredentialUse returns the usage record with the given id (see UsageRecordID). If no use has been recorded, it returns an empty record.
 func (s *State) CredentialUse(id string) CredentialUse {
 	u, _ := deref(s.credentialUses.Get(id))
 	u.ID = id
@@ -79,13 +79,13 @@ func (c Certificate) isFromLogin() bool {
 	return c.Role == RoleForeign || (c.Token != nil && c.Token.Parent != "")
 }
 
-// UseID returns the id of the usage record for a caller's credential, or "" if the use of that credential is not tracked. The use of a
-// child token is recorded under its parent token.
-func (s *State) UseID(who Actor, shown Credential) string {
+// UsageRecordID returns the id of the usage record for a caller's credential, or "" if the use of that credential is not tracked. The use
+// of a child token is recorded under its parent token.
+func (s *State) UsageRecordID(who Actor, shown Credential) string {
 	c, recorded := s.Certificate(shown)
 	id := ""
 	if a := s.Foreign().Vouching(who); a != nil {
-		id = a.UseID()
+		id = a.UsageRecordID()
 	} else if recorded && c.Token != nil {
 		id = cmp.Or(c.Token.Parent, c.Serial)
 	} else if recorded {
@@ -97,8 +97,8 @@ func (s *State) UseID(who Actor, shown Credential) string {
 	return id
 }
 
-// UseID returns the id under which the calls of the CA's clients are recorded.
-func (a *ForeignAuthority) UseID() string { return authorityPrefix + a.Name }
+// UsageRecordID returns the id under which the calls of the CA's clients are recorded.
+func (a *ForeignAuthority) UsageRecordID() string { return authorityPrefix + a.Name }
 
 func (s *State) tracksCredential(id string) bool {
 	if name, is := strings.CutPrefix(id, authorityPrefix); is {

@@ -40,7 +40,7 @@ func TestTheCallsOfACredentialAreKeptForEachMachine(t *testing.T) {
 
 	forged := shown
 	forged.Key[0]++
-	if state := s.m.State(); state.UseID("", shown) != shown.Serial || state.UseID("", forged) != "" {
+	if state := s.m.State(); state.UsageRecordID("", shown) != shown.Serial || state.UsageRecordID("", forged) != "" {
 		t.Error("a call must count if, and only if, it has the recorded key")
 	}
 	s.must(fsm.RevokeCertificates{Serial: shown.Serial, Reason: "replaced"})

@@ -136,7 +136,7 @@ type EntropyCommitment struct {
 // Deal is what the dealing node published. The commitments hide the secret only computationally.
 type Deal struct {
 	Generation  uint32        `cbor:"1,keyasint,omitempty"`
-	Commitments [][]byte      `cbor:"2,keyasint,omitempty"` // Feldman's threshold points, or see validHashCommitments
+	Commitments [][]byte      `cbor:"2,keyasint,omitempty"` // Feldman's threshold points, or see checkHashCommitments
 	Shares      []SealedShare `cbor:"3,keyasint,omitempty"`
 	Check       [][]byte      `cbor:"4,keyasint,omitempty"` // check values of the derived keys: wrap, wrap-export, bind
 	Transcript  [32]byte      `cbor:"5,keyasint,omitzero"`  // hash that every custodian recomputes

@@ -87,9 +87,9 @@ func (s *State) checkReplacedKey(stored *storedKey, record *Key) (intact bool) {
 	return stored == nil || s.checkKey(stored, s.scratchFrame.sumOfKey(record))
 }
 
-// sumNewRecords computes the checksums of the records that were stored since it was last called. It runs only after a log entry has been
-// fully applied, because until then the command may still modify a record that it has stored.
-func (s *State) sumNewRecords() {
+// checksumNewRecords computes the checksums of the records that were stored since it was last called. It runs only after a log entry has
+// been fully applied, because until then the command may still modify a record that it has stored.
+func (s *State) checksumNewRecords() {
 	if len(s.unsummed) > 0 {
 		var room Key
 		for _, k := range s.unsummed {

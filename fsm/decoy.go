@@ -11,8 +11,8 @@ type decoy struct {
 	Key KeyName `cbor:"1,keyasint,omitempty" level:"3"`
 }
 
-// AnyDecoy reports whether any key is marked as a decoy.
-func (ms Misuses) AnyDecoy() bool { return ms.state.decoys.Len() > 0 }
+// HasDecoys reports whether any key is marked as a decoy.
+func (ms Misuses) HasDecoys() bool { return ms.state.decoys.Len() > 0 }
 
 // Decoy reports whether a key is marked as a decoy.
 func (ms Misuses) Decoy(name KeyName) bool {

@@ -181,10 +181,10 @@ func (p *patch) restoreRecord(record []byte) error {
 	return p.into.restore(record[0], record[1:], first)
 }
 
-// BringsMaterial reports whether the event stored data that, if lost, could be recovered only from a backup. That covers a new version of
-// any key, and a wallet's descriptor. It also covers anything else added by a command that needs the master key, unless the command is
-// merely a use of a key.
-func (e Event) BringsMaterial() bool {
+// AddsIrreplaceableData reports whether the event stored data that, if lost, could be recovered only from a backup. That covers a new
+// version of any key, and a wallet's descriptor. It also covers anything else added by a command that needs the master key, unless the
+// command is merely a use of a key.
+func (e Event) AddsIrreplaceableData() bool {
 	d := e.Action.Deed()
-	return e.From == "" && e.To == StatePreActive.String() || d.Has(NeedsMaster|Grows) && !d.Uses() || e.fixesDescriptor()
+	return e.From == "" && e.To == StatePreActive.String() || d.Has(NeedsMaster|Grows) && !d.Uses() || e.setsDescriptor()
 }

@@ -72,7 +72,7 @@ func TestWhatBringsMaterial(t *testing.T) {
 		{granting(allow("administrator/alice", "sign", "k")), false},
 	} {
 		r, events := s.apply(step.Command)
-		if r.Code != fsm.CodeOK || slices.ContainsFunc(events, fsm.Event.BringsMaterial) != step.brings {
+		if r.Code != fsm.CodeOK || slices.ContainsFunc(events, fsm.Event.AddsIrreplaceableData) != step.brings {
 			t.Errorf("%T: %+v, %v", step.Command, r, events)
 		}
 	}

@@ -20,7 +20,7 @@ const DerivesKeys = "derive-key"
 
 // checkDerivation refuses a derived key that some node could not use, because clients may call any node.
 func (c CreateKey) checkDerivation(x *execution) error {
-	if err := c.validDerivation(); err != nil || c.Derivation == DerivationNone {
+	if err := c.checkDerivationMode(); err != nil || c.Derivation == DerivationNone {
 		return err
 	}
 	for _, n := range x.state.nodes.Values() {
@@ -35,7 +35,7 @@ func (c CreateKey) checkDerivation(x *execution) error {
 	return nil
 }
 
-func (c CreateKey) validDerivation() error {
+func (c CreateKey) checkDerivationMode() error {
 	if c.Derivation > DerivationConvergent || c.Derivation != DerivationNone && !BoundsInvocations(c.Algorithm) {
 		return invalid("only AES keys can be derived or convergent")
 	}

@@ -82,7 +82,7 @@ func (c ExecuteDue) changeKey(x *execution) error {
 	case c.postpone(x, k):
 		return nil
 	case c.Kind == DueActivate && k.VersionRecord(c.Version).waitsToIssue():
-		k.takeOver(x, c.Due)
+		k.switchIssuingVersion(x, c.Due)
 		return nil
 	case c.Kind == DueWithdraw:
 		return k.unpublishVersion(x, c.Version)

@@ -46,7 +46,7 @@ func (s Schedule) Losses(k *Key, now Time) []Loss {
 	if class == nil {
 		class = new(Class)
 	}
-	all := slices.Concat(k.pastLosses(class), s.correctByFates(k, class, s.comingLosses(k, class), now), k.objectLosses(now))
+	all := slices.Concat(k.pastLosses(class), s.alignLossesWithFates(k, class, s.comingLosses(k, class), now), k.objectLosses(now))
 	return slices.DeleteFunc(all, func(l Loss) bool {
 		return l.Kind == DueProcessingEnd && !k.Processes() && !k.hasExporters()
 	})
@@ -154,7 +154,7 @@ func (s Schedule) LastKeyDestroyed() Time { return s.state.tombstones.latest }
 func (k *Key) Processes() bool {
 	a, kind := k.Algorithm, k.Kind()
 	opens := Renews(a) || strings.HasSuffix(a, "-oaep") || strings.HasPrefix(a, "ml-kem-") || strings.HasPrefix(a, "ecdh-")
-	return opens && kind.Allows(OpDecrypt) || kind.Allows(OpTangRecover) || kind.HandedOut()
+	return opens && kind.Allows(OpDecrypt) || kind.Allows(OpTangRecover) || kind.HasFetchableSecret()
 }
 
 // Lapsed reports whether a past loss goes on refusing callers: a date has stopped the whole key, or a version's processing.
@@ -184,7 +184,7 @@ func (s Schedule) NeverUsed(k *Key, v KeyVersion) bool {
 func (s Schedule) FinishedBy(k *Key, v *KeyVersion, at Time) bool {
 	f := s.Finish(k, v)
 	class := s.state.Classes().Record(k.Class)
-	if v.Version == k.Primary && k.hasLifetime(class, v) && v.keptIn(class) == nil {
+	if v.Version == k.Primary && k.hasLifetime(class, v) && v.keepEvidence(class) == nil {
 		if next := s.Calendar(k).NextRotation; !next.IsZero() {
 			f = Finish{ByDataLifetime, next.Add(class.DataLifetime)}
 		}

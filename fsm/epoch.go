@@ -91,7 +91,7 @@ func (c BeginEpoch) apply(x *execution) error {
 		return nil
 	}
 	c.destroyNothing(x)
-	x.restartPeriods()
+	x.restartWaitingPeriods()
 	if !c.Complete { // else what an earlier epoch held stays held: custodians speak of the last one
 		x.state.cluster.Hold = &Hold{Index: x.index, Since: x.state.now}
 		x.dismissAdministrators(newEpoch)

@@ -137,8 +137,8 @@ func (fs Fields) Edits() (edits []Edit, others Fields) {
 // firstAt is the name of a field in an event's detail. A restore adds this field when it repeats an event that the backup lacks.
 const firstAt = "first_at"
 
-// heldBy reports whether the given identity holds the certificate that the event is about.
-func (e Event) heldBy(who Actor) bool {
+// isAboutCertificateOf reports whether the given identity holds the certificate that the event is about.
+func (e Event) isAboutCertificateOf(who Actor) bool {
 	fields := e.Fields()
 	return fields.Has("name") && fields.Get("role") == string(who.Role()) && fields.Get("name") == who.Name()
 }

@@ -37,7 +37,7 @@ func FuzzDetailsRoundTrip(f *testing.F) {
 
 func TestQuotesInAWalletsHistoryAreLiteral(t *testing.T) {
 	e := fsm.Event{Subject: fsm.WalletSubject("hot"), Detail: `withdrawal='a pay=1,ETH,0x1 for="b"' first_at=` + opening.String()}
-	got, want := fsm.ReadSigned(e), []fsm.SignedPayment{{Amount: "1", Asset: "ETH", To: "0x1", Withdrawal: `"b"'`}}
+	got, want := fsm.ParseSignedTransaction(e), []fsm.SignedPayment{{Amount: "1", Asset: "ETH", To: "0x1", Withdrawal: `"b"'`}}
 	if got.Withdrawal != "'a" || !slices.Equal(got.Payments, want) || e.SignedAt() != opening {
 		t.Errorf("%+v at %s", got, e.SignedAt())
 	}
@@ -94,7 +94,7 @@ func (s *stage) conclusions(name fsm.KeyName, text string, actions []fsm.Action)
 		}
 		lines = append(lines, fmt.Sprint(result.Code, s.losses(name)))
 		for _, e := range events {
-			lines = append(lines, fmt.Sprint(e.Action, len(e.Fields()), e.Urgency(), e.BringsMaterial(), s.m.State().AddsAccess(e)))
+			lines = append(lines, fmt.Sprint(e.Action, len(e.Fields()), e.Urgency(), e.AddsIrreplaceableData(), s.m.State().AddsAccess(e)))
 		}
 	}
 	return strings.Join(lines, "\n")

@@ -63,7 +63,7 @@ func (v *KeyVersion) signOff(x *execution, byName bool) {
 	// The sign-off ends a hold, so that a class with auto_destroy can schedule the destruction again.
 	//
 	// A sign-off of a range also ends the hold, if the version is held but not kept. That is a fault, but the rules of level 6 can no
-	// longer change. Proposers avoid it by ending the range before such a version: see Schedule.FirstHeld.
+	// longer change. Proposers avoid it by ending the range before such a version: see Schedule.FirstHeldVersion.
 	if v.DestroyIfFinished && x.state.keepsVersions() {
 		v.Held = nil
 	}
@@ -154,9 +154,9 @@ func (v *KeyVersion) endWait() {
 	v.Held = nil
 }
 
-// keepCancelled marks a version as kept after a person has cancelled its destruction. Otherwise the next job that retires old versions
-// would schedule the destruction again.
-func (k *Key) keepCancelled(x *execution, n Version) {
+// keepAfterCancelledDestroy marks a version as kept after a person has cancelled its destruction. Otherwise the next job that retires old
+// versions would schedule the destruction again.
+func (k *Key) keepAfterCancelledDestroy(x *execution, n Version) {
 	const reason = "its destruction was cancelled"
 	switch {
 	case !x.state.keepsVersions():
@@ -302,9 +302,9 @@ func (k *Key) keepIfReadLate(x *execution, n Version, at Time, caller Actor) {
 	const reason = "it was read after its data lifetime"
 	v, _ := k.Version(n)
 	class := x.state.Classes().Record(k.Class)
-	evidence, late := x.state.Schedule().lateRead(class, k, &v, at)
+	evidence, late := x.state.Schedule().lateReadEvidence(class, k, &v, at)
 	evidence.Caller = caller
-	switch kept := v.keptIn(class); {
+	switch kept := v.keepEvidence(class); {
 	case !late:
 	case v.SignedOff():
 		// The read happened before the sign-off, but was reported after it. Had the read been known, the sign-off of a range would have
@@ -326,16 +326,16 @@ func (k *Key) withdrawIfDoubted(x *execution, used UsedVersion) {
 	case !v.SignedOff():
 	case used.Searched:
 		k.withdrawSignOff(x, v.Version, BecauseSearched, "", "a search that found no version may have been for it")
-	case !used.WroteAt.IsZero() && !x.state.Schedule().UnmovedWrite(k, v).IsZero():
+	case !used.WroteAt.IsZero() && !x.state.Schedule().WriteMissedByRewrapAt(k, v).IsZero():
 		// Had this write been reported in time, the sign-off of a range would have skipped the version.
 		k.withdrawSignOff(x, v.Version, BecauseWritten, "", "a write from before its sign-off was reported afterwards")
 	}
 }
 
-// keepOutlived marks versions as kept if their recorded reads came after the end of their data lifetime. Call it when the given keys get a
-// new or a shorter data lifetime. Without it, a late read would protect a version only if it came after the change of the class, and data
-// could be lost.
-func (x *execution) keepOutlived(keys func(func(*Key) bool)) {
+// keepVersionsReadLate marks versions as kept if their recorded reads came after the end of their data lifetime. Call it when the given
+// keys get a new or a shorter data lifetime. Without it, a late read would protect a version only if it came after the change of the class,
+// and data could be lost.
+func (x *execution) keepVersionsReadLate(keys func(func(*Key) bool)) {
 	var names []KeyName
 	for k := range keys {
 		if len(x.state.Schedule().usesPastLifetime(x.state.Classes().Record(k.Class), k)) > 0 {

@@ -23,7 +23,7 @@ const (
 // version as kept.
 const (
 	BecauseSearched FateCause = "searched" // a failed search may have been meant for the version: see UsedVersion.Searched
-	BecauseWritten  FateCause = "written"  // the version protected new data after it was replaced: see Schedule.UnmovedWrite
+	BecauseWritten  FateCause = "written"  // the version protected new data after it was replaced: see Schedule.WriteMissedByRewrapAt
 	BecausePrimary  FateCause = "primary"  // the version became the primary version again
 	BecauseRestored FateCause = "restored" // the cluster lost log entries, which may have withdrawn the sign-off
 )
@@ -44,8 +44,11 @@ var keepRanks = map[FateCause]int{
 
 func (c FateCause) isEvidence() bool { return keepRanks[c] != 0 }
 
-// ByCall reports whether the cause is a client's call to the version. If so, no person has yet decided what should happen to the version.
-func (c FateCause) ByCall() bool { return c == BecauseRead || c == BecauseUsed || c == BecauseAsked }
+// IsClientCall reports whether the cause is a client's call to the version. If so, no person has yet decided what should happen to the
+// version.
+func (c FateCause) IsClientCall() bool {
+	return c == BecauseRead || c == BecauseUsed || c == BecauseAsked
+}
 
 // Keep records the evidence that a key version is still needed. A version with such a record is called kept. Neither the sign-off of a
 // range nor the end of its data lifetime makes a kept version finished.
@@ -68,12 +71,12 @@ func (s Schedule) Kept(k *Key, v *KeyVersion) *Keep {
 	if v.Kept == nil {
 		return nil
 	}
-	return v.keptIn(s.state.Classes().Record(k.Class))
+	return v.keepEvidence(s.state.Classes().Record(k.Class))
 }
 
-// keptIn implements Schedule.Kept for the given class, which may be nil. A version that was kept because of a late read stops being kept if
-// the class's data lifetime is now long enough to include that read.
-func (v *KeyVersion) keptIn(c *Class) *Keep {
+// keepEvidence implements Schedule.Kept for the given class, which may be nil. A version that was kept because of a late read stops being
+// kept if the class's data lifetime is now long enough to include that read.
+func (v *KeyVersion) keepEvidence(c *Class) *Keep {
 	if v.Kept == nil || v.State >= StateDestroying {
 		return nil
 	}
@@ -86,7 +89,7 @@ func (v *KeyVersion) keptIn(c *Class) *Keep {
 // UndecidedEvidence returns why a version is kept, if a client's call caused that and no person has yet decided what to do about it.
 // Otherwise it returns nil. A person who schedules the version's destruction by name has made a decision.
 func (s Schedule) UndecidedEvidence(k *Key, v *KeyVersion) *Keep {
-	if kept := s.Kept(k, v); kept != nil && kept.Cause.ByCall() && v.DestroyAt.IsZero() {
+	if kept := s.Kept(k, v); kept != nil && kept.Cause.IsClientCall() && v.DestroyAt.IsZero() {
 		return kept
 	}
 	return nil

@@ -80,7 +80,7 @@ func (s Schedule) FatesAfter(k *Key, c SignOff, now Time) []Fate {
 // fate returns the fate of one version. step is the scheduled step that leads towards the version's destruction, or the zero KeyStep if
 // there is none.
 func (s Schedule) fate(k *Key, class *Class, v *KeyVersion, step KeyStep, now Time) Fate {
-	f := Fate{Kept: v.keptIn(class)}
+	f := Fate{Kept: v.keepEvidence(class)}
 	due := max(step.Until, now) // a step that is overdue will run at any moment
 	switch hasDate := !step.Until.IsZero(); {
 	case step.Kind == DueDestroy && hasDate && !s.willBeHeld(k, v, now):
@@ -93,7 +93,7 @@ func (s Schedule) fate(k *Key, class *Class, v *KeyVersion, step KeyStep, now Ti
 	case step.Kind == DueRetire:
 		f.WaitsFor = step.WaitsFor
 	case v.Version >= k.Primary:
-		f.WaitsFor, f.Sequel = WaitRotation, k.predictSequel(class, *v)
+		f.WaitsFor, f.Sequel = WaitRotation, k.predictAfterRotation(class, *v)
 	case step.Kind == DueWithdraw && k.retiresAfterLastExpiry(class, *v):
 		f.WaitsFor = WaitExpiry
 	default:
@@ -132,9 +132,9 @@ func (k *Key) retiresAfterLastExpiry(class *Class, v KeyVersion) bool {
 	return k.isRetiredByClass(class, &v)
 }
 
-// predictSequel predicts what will happen to a version after a rotation replaces it. It does so by applying the schedule's rules to a copy
-// of the key in which the next version is already primary.
-func (k *Key) predictSequel(class *Class, v KeyVersion) Sequel {
+// predictAfterRotation predicts what will happen to a version after a rotation replaces it. It does so by applying the schedule's rules to
+// a copy of the key in which the next version is already primary.
+func (k *Key) predictAfterRotation(class *Class, v KeyVersion) Sequel {
 	replaced := *k
 	replaced.Primary = v.Version + 1
 	v.State = max(v.State, StateActive)
@@ -150,10 +150,10 @@ func (k *Key) predictSequel(class *Class, v KeyVersion) Sequel {
 	return Sequel{WaitsFor: WaitDate, StopsAfter: stops, DestroyedAfter: stops + class.MinDestroyWait}
 }
 
-// correctByFates corrects coming, the list of future dates on which a key's versions lose a use, so that it agrees with Schedule.Fates. It
-// removes destructions that will be held. It adds the retirements and destructions that the class's auto_destroy has yet to order, and
-// removes any date that would come after a version's retirement.
-func (s Schedule) correctByFates(k *Key, class *Class, coming []Loss, now Time) []Loss {
+// alignLossesWithFates corrects coming, the list of future dates on which a key's versions lose a use, so that it agrees with
+// Schedule.Fates. It removes destructions that will be held. It adds the retirements and destructions that the class's auto_destroy has yet
+// to order, and removes any date that would come after a version's retirement.
+func (s Schedule) alignLossesWithFates(k *Key, class *Class, coming []Loss, now Time) []Loss {
 	coming = slices.DeleteFunc(coming, func(l Loss) bool {
 		return l.Kind == DueDestroy && s.willBeHeld(k, k.VersionRecord(l.Version), now)
 	})

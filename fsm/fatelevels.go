@@ -59,12 +59,12 @@ func (v *KeyVersion) spareHeldBelowLevel6(x *execution, cause FateCause) {
 	}
 }
 
-// FirstDisputed finds the first version that the sign-off of a range must not include, because there is evidence that the version is still
-// needed. Versions that are already signed off are ignored.
+// FirstStillNeededVersion finds the first version that the sign-off of a range must not include, because there is evidence that the version
+// is still needed. Versions that are already signed off are ignored.
 //
 // It finds such a version only below KeptLevel. At those levels Apply cannot skip a version within a range, so the proposer must end the
 // range before that version.
-func (s Schedule) FirstDisputed(k *Key, below Version) (first Skipped, found bool) {
+func (s Schedule) FirstStillNeededVersion(k *Key, below Version) (first Skipped, found bool) {
 	if s.state.keepsVersions() {
 		return Skipped{}, false
 	}
@@ -136,7 +136,7 @@ func (x *execution) raiseToKeptLevel() {
 	var names []KeyName
 	x.state.scanKeys(func(name KeyName, k *Key) bool {
 		concerned := func(v KeyVersion) bool {
-			return x.state.Schedule().earlierEvidence(k, &v) != nil || !v.WrittenAt.IsZero() || k.agreementEnded(&v)
+			return x.state.Schedule().earlierEvidence(k, &v) != nil || !v.WrittenAt.IsZero() || k.isDeactivatedECDH(&v)
 		}
 		if slices.ContainsFunc(k.Versions, concerned) {
 			names = append(names, name)
@@ -146,15 +146,15 @@ func (x *execution) raiseToKeptLevel() {
 	for _, name := range names {
 		k, _ := x.state.Key(name)
 		for _, v := range k.Versions {
-			k.raiseVersion(x, v)
+			k.migrateVersionToKeptLevel(x, v)
 		}
 	}
-	x.keepOutlived(func(yield func(*Key) bool) {
+	x.keepVersionsReadLate(func(yield func(*Key) bool) {
 		x.state.scanKeys(func(_ KeyName, k *Key) bool { return yield(k) })
 	})
 }
 
-func (k *Key) raiseVersion(x *execution, v KeyVersion) {
+func (k *Key) migrateVersionToKeptLevel(x *execution, v KeyVersion) {
 	evidence := x.state.Schedule().earlierEvidence(k, &v)
 	// Earlier levels recorded no rewraps, so it is unknown whether the data of a late write has moved to a newer version. If the version is
 	// signed off, assume that the data has moved. Otherwise record the write in the ledger.
@@ -163,10 +163,10 @@ func (k *Key) raiseVersion(x *execution, v KeyVersion) {
 			u.noteWritesAndRewraps(x.state, k, UsedVersion{Version: v.Version, WroteAt: v.WrittenAt})
 		}).put(x.state, k.ID)
 	}
-	if evidence == nil && !k.agreementEnded(&v) {
+	if evidence == nil && !k.isDeactivatedECDH(&v) {
 		return
 	}
-	v.AgreementStopped = k.agreementEnded(&v)
+	v.AgreementStopped = k.isDeactivatedECDH(&v)
 	v.Spared = false
 	v.Kept = evidence
 	k.putVersion(x, v)

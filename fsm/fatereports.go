@@ -13,9 +13,9 @@ type Refusal struct {
 	Searched bool
 }
 
-// ReportOf builds the report with which a node tells the cluster about a refused call. It sets only the fields that exist at the cluster's
-// feature level. send is true if the node must send the report.
-func (s Schedule) ReportOf(r Refusal, k *Key, v *KeyVersion, now Time) (used UsedVersion, send bool) {
+// BuildRefusalReport builds the report with which a node tells the cluster about a refused call. It sets only the fields that exist at the
+// cluster's feature level. send is true if the node must send the report.
+func (s Schedule) BuildRefusalReport(r Refusal, k *Key, v *KeyVersion, now Time) (used UsedVersion, send bool) {
 	used = UsedVersion{Key: k.ID, Version: v.Version}
 	switch {
 	case r.Searched && !v.SignedOff(): // a failed search is weak evidence: it may have been meant for any version, or for none
@@ -44,7 +44,7 @@ func (s Schedule) waitsOnSignOffAlone(k *Key, v *KeyVersion, now Time) bool {
 // mustReportRefusal reports whether a node must tell the cluster about a refused call now. It must if the report would hold a destruction,
 // withdraw a sign-off or mark the version as kept. Other refusals are reported only once in each LastUseWithin, as successful uses are.
 func (s Schedule) mustReportRefusal(k *Key, v *KeyVersion, now Time) bool {
-	protected := v.State == StateDestroyScheduled && s.state.Protects(k, v)
+	protected := v.State == StateDestroyScheduled && s.state.IsProtectedWhileInUse(k, v)
 	if !protected && s.state.FeatureLevel() < FinishedLevel {
 		return false
 	}
@@ -53,9 +53,9 @@ func (s Schedule) mustReportRefusal(k *Key, v *KeyVersion, now Time) bool {
 	return v.SignedOff() || keeps || (protected && !v.DestroyAt.IsZero()) || !now.Before(use.LastAsked.Add(LastUseWithin))
 }
 
-// lateRead reports whether a read at the given time came after the end of the version's data lifetime, and returns the evidence to record
-// if so. A read does not count if a person has since signed off the version by name.
-func (s Schedule) lateRead(class *Class, k *Key, v *KeyVersion, at Time) (evidence Keep, outlives bool) {
+// lateReadEvidence reports whether a read at the given time came after the end of the version's data lifetime, and returns the evidence to
+// record if so. A read does not count if a person has since signed off the version by name.
+func (s Schedule) lateReadEvidence(class *Class, k *Key, v *KeyVersion, at Time) (evidence Keep, outlives bool) {
 	old := v.Version != k.Primary && !k.ReplacedAt(v.Version).IsZero()
 	if !old || !k.hasLifetime(class, v) || v.State >= StateDestroying || !at.After(v.NamedAt) {
 		return Keep{}, false
@@ -70,11 +70,11 @@ func (s Schedule) lateRead(class *Class, k *Key, v *KeyVersion, at Time) (eviden
 	return evidence, evidence.Age > class.DataLifetime
 }
 
-// ReadWouldKeep reports whether a read at the given time would make the version kept. A node reports such a read at once.
-func (s Schedule) ReadWouldKeep(k *Key, v *KeyVersion, at Time) bool {
+// WouldKeepVersionIfRead reports whether a read at the given time would make the version kept. A node reports such a read at once.
+func (s Schedule) WouldKeepVersionIfRead(k *Key, v *KeyVersion, at Time) bool {
 	class := s.state.Classes().Record(k.Class)
-	_, outlives := s.lateRead(class, k, v, at)
-	return outlives && s.state.keepsVersions() && v.keptIn(class) == nil
+	_, outlives := s.lateReadEvidence(class, k, v, at)
+	return outlives && s.state.keepsVersions() && v.keepEvidence(class) == nil
 }
 
 // usesPastLifetime finds the key's versions that were last used after the end of the class's data lifetime, and returns their records of
@@ -86,7 +86,7 @@ func (s Schedule) usesPastLifetime(class *Class, k *Key) (all []VersionUse) {
 	for i := range k.Versions {
 		v := &k.Versions[i]
 		use, _ := s.state.Ledger().Record(k.ID).Version(v.Version)
-		if _, outlives := s.lateRead(class, k, v, use.LastUsed); outlives && !v.SignedOff() {
+		if _, outlives := s.lateReadEvidence(class, k, v, use.LastUsed); outlives && !v.SignedOff() {
 			all = append(all, use)
 		}
 	}
@@ -97,11 +97,11 @@ func (s Schedule) usesPastLifetime(class *Class, k *Key) (all []VersionUse) {
 // keys, because verifying needs no secret. It is also false for key agreement, because the cluster cannot tell whether an agreement
 // protects new data or opens old data.
 func (k *Key) storesData() bool {
-	return k.Issues == "" && !Signs(k.Algorithm) && !strings.HasPrefix(k.Algorithm, "ecdh-")
+	return k.Issues == "" && !IsSigningAlgorithm(k.Algorithm) && !strings.HasPrefix(k.Algorithm, "ecdh-")
 }
 
 // noteWritesAndRewraps copies two times from a node's report into the version's record of use: when the version last protected new data
-// after it was replaced, and when one of its ciphertexts was last rewrapped. Schedule.UnmovedWrite compares them.
+// after it was replaced, and when one of its ciphertexts was last rewrapped. Schedule.WriteMissedByRewrapAt compares them.
 func (u *VersionUse) noteWritesAndRewraps(s *State, k *Key, used UsedVersion) {
 	if !s.keepsVersions() || !k.storesData() {
 		return
@@ -113,10 +113,10 @@ func (u *VersionUse) noteWritesAndRewraps(s *State, k *Key, used UsedVersion) {
 	u.LastRewrap = max(u.LastRewrap, min(used.RewrappedAt, s.now))
 }
 
-// UnmovedWrite detects data that a rewrap job has missed. If the version protected new data after it was first replaced, and no rewrap has
-// happened since, it returns the time of that write. Otherwise it returns zero. Even a job that has rewrapped all the data that it knows of
-// cannot have rewrapped the data of that write.
-func (s Schedule) UnmovedWrite(k *Key, v *KeyVersion) Time {
+// WriteMissedByRewrapAt detects data that a rewrap job has missed. If the version protected new data after it was first replaced, and no
+// rewrap has happened since, it returns the time of that write. Otherwise it returns zero. Even a job that has rewrapped all the data that
+// it knows of cannot have rewrapped the data of that write.
+func (s Schedule) WriteMissedByRewrapAt(k *Key, v *KeyVersion) Time {
 	use, _ := s.state.Ledger().Record(k.ID).Version(v.Version)
 	if use.LastRewrap.After(use.LateWrite) || !use.LateWrite.After(v.NamedAt) || v.State >= StateDestroying {
 		return 0

@@ -29,10 +29,10 @@ func (f Finish) Reached(now Time) bool { return f.By != "" && !f.At.After(now) }
 // Finish returns when and why a version becomes finished, if nobody intervenes. A version never becomes finished merely because it is
 // unused.
 func (s Schedule) Finish(k *Key, v *KeyVersion) Finish {
-	return s.finishIn(s.state.Classes().Record(k.Class), k, v)
+	return s.finishUnderClass(s.state.Classes().Record(k.Class), k, v)
 }
 
-func (s Schedule) finishIn(class *Class, k *Key, v *KeyVersion) Finish {
+func (s Schedule) finishUnderClass(class *Class, k *Key, v *KeyVersion) Finish {
 	return k.finish(class, v, s.writesRecordedSince())
 }
 
@@ -42,7 +42,7 @@ func (s Schedule) writesRecordedSince() Time {
 
 // finish implements Schedule.Finish. recordedSince is the time since which the cluster has recorded every write.
 func (k *Key) finish(class *Class, v *KeyVersion, recordedSince Time) Finish {
-	if v.Version >= k.Primary || v.State >= StateDestroying || v.keptIn(class) != nil {
+	if v.Version >= k.Primary || v.State >= StateDestroying || v.keepEvidence(class) != nil {
 		return Finish{}
 	}
 	f := k.finishByTime(class, v, recordedSince)

@@ -180,7 +180,7 @@ func (c TrustAuthority) apply(x *execution) error {
 		return refuse(CodeExists, "%s was trusted before, and grants and labels may still name its users: "+
 			"if it is the same one, pass --returning; otherwise choose another name", a.Name)
 	}
-	if err := cmp.Or(x.demandForCredential(true, a.vouchesFor), x.roomForBarrier()); err != nil {
+	if err := cmp.Or(x.requireCredentialApprovals(true, a.vouchesFor), x.roomForBarrier()); err != nil {
 		return err
 	}
 	if !known {
@@ -411,7 +411,7 @@ func (c DenyForeign) apply(x *execution) error {
 		}
 		return (a.vouchesFor(w) && w.IsGroup()) || w.Alike(Who(a.Name+"/"+names[0]))
 	}
-	if err := cmp.Or(x.demandForCredential(c.Undo, readmits), x.roomForBarrier()); err != nil {
+	if err := cmp.Or(x.requireCredentialApprovals(c.Undo, readmits), x.roomForBarrier()); err != nil {
 		return err
 	}
 	x.restrict(foreignSubject(a.Name)) // a pardon too: then every node accepts him when it is acknowledged

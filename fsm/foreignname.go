@@ -20,7 +20,7 @@ const namesakeRoom = 8
 
 // IsForeignName reports whether a grant can use s as the name of a provider's person, program or group.
 func IsForeignName(s string) bool {
-	return isPlainName(s) || validIssuedName(s, MaxForeignName+namesakeRoom) == nil
+	return isPlainName(s) || checkIssuedName(s, MaxForeignName+namesakeRoom) == nil
 }
 
 // isPlainName reports whether feature level 1 accepts a name. Examples are mail addresses, system:serviceaccount:shop:api and
@@ -33,9 +33,9 @@ func needsQuotes(r rune) bool {
 	return r > '~' || !isAlphanumeric(byte(r)) && !strings.ContainsRune("._-@:+~/|", r)
 }
 
-// validIssuedName validates a name that a provider or an external CA has issued. It is lenient: it refuses a name only if the name could be
+// checkIssuedName validates a name that a provider or an external CA has issued. It is lenient: it refuses a name only if the name could be
 // confused with another name, or could not be written in a grant.
-func validIssuedName(s string, limit int) error {
+func checkIssuedName(s string, limit int) error {
 	switch {
 	case s == "":
 		return invalid("it is empty")
@@ -47,23 +47,23 @@ func validIssuedName(s string, limit int) error {
 	return validText("it", s, limit)
 }
 
-// ValidGroupName returns an error if the name of a provider's group cannot be stored in a session at the cluster's feature level.
-func (f Foreign) ValidGroupName(name string) error {
+// CheckGroupName returns an error if the name of a provider's group cannot be stored in a session at the cluster's feature level.
+func (f Foreign) CheckGroupName(name string) error {
 	if isPlainName(name) {
 		return nil
 	}
-	return cmp.Or(validIssuedName(name, MaxForeignName), f.state.checkIssuedNamesLevel("it"))
+	return cmp.Or(checkIssuedName(name, MaxForeignName), f.state.checkIssuedNamesLevel("it"))
 }
 
-// validLoginName returns an error if the name cannot be used to log in at the cluster's feature level.
-func (f Foreign) validLoginName(name string) error {
+// checkLoginName returns an error if the name cannot be used to log in at the cluster's feature level.
+func (f Foreign) checkLoginName(name string) error {
 	if isPlainName(name) && !strings.Contains(name, "~") && len(name) <= maxShort-namesakeRoom {
 		return nil
 	}
 	if stem := strings.TrimRight(name, "0123456789"); stem != name && strings.HasSuffix(stem, "~") {
 		return invalid("it ends in ~ and a number, which the cluster reserves for people who share a name")
 	}
-	return cmp.Or(validIssuedName(name, MaxForeignName), f.state.checkIssuedNamesLevel("it"))
+	return cmp.Or(checkIssuedName(name, MaxForeignName), f.state.checkIssuedNamesLevel("it"))
 }
 
 // checkIssuedNamesLevel refuses a name that is not plain while the cluster is at feature level 1. Call it only for such names. The error
@@ -122,9 +122,9 @@ func quotedList[S ~string](names []S) string {
 	return joined(all)
 }
 
-// LowerAddress converts a mail address to lower case, for use in an identity's name. It changes only ASCII letters. Unicode's rules would
-// turn İ into i and the Kelvin sign into k, and so could produce another person's address.
-func LowerAddress(address string) string {
+// LowercaseMailAddress converts a mail address to lower case, for use in an identity's name. It changes only ASCII letters. Unicode's rules
+// would turn İ into i and the Kelvin sign into k, and so could produce another person's address.
+func LowercaseMailAddress(address string) string {
 	lower := []byte(address)
 	for i, b := range lower {
 		if 'A' <= b && b <= 'Z' {
@@ -140,9 +140,9 @@ func foldRune(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }
 // foldName returns the case-insensitive form of a name. Restrictions are looked up by this form, so that they apply in any letter case.
 func foldName(name Who) string { return strings.Map(foldRune, string(name)) }
 
-// sameFolded reports whether two names are equal, ignoring case. It avoids allocating because it runs often: every request of a session
-// compares the caller's name with each denied name.
-func sameFolded(a, b string) bool {
+// equalIgnoringCase reports whether two names are equal, ignoring case. It avoids allocating because it runs often: every request of a
+// session compares the caller's name with each denied name.
+func equalIgnoringCase(a, b string) bool {
 	for _, r := range a {
 		other, size := utf8.DecodeRuneInString(b)
 		if size == 0 || r != other && foldRune(r) != foldRune(other) {

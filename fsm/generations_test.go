@@ -185,8 +185,8 @@ func TestARestoreStopsACAWhoseRevokedVersionIsLost(t *testing.T) {
 			t.Fatal(err)
 		}
 		state := backup.Publish()
-		if chain, _ := state.Issuers().Signing("k"); (chain.MayIssue(state) != nil) != stopped {
-			t.Errorf("%s: after the restore, version %d says %v", cause, chain.Version, chain.MayIssue(state))
+		if chain, _ := state.Issuers().Signing("k"); (chain.CheckMayIssue(state) != nil) != stopped {
+			t.Errorf("%s: after the restore, version %d says %v", cause, chain.Version, chain.CheckMayIssue(state))
 		}
 	}
 }
@@ -267,7 +267,7 @@ func TestAVersionCertifiedByHandPublishesFirst(t *testing.T) {
 			s.m.State().Schedule().Losses(s.m.State().KeyRecord("k"), s.clock) // it must end
 			s.run(1)
 			s.wantSigningVersion(2)
-			if k := s.m.State().KeyRecord("k"); !k.SwitchAt(2).IsZero() {
+			if k := s.m.State().KeyRecord("k"); !k.StartsIssuingAt(2).IsZero() {
 				t.Fatalf("version 2 still waits: %+v", k.Versions)
 			}
 		})

@@ -268,7 +268,7 @@ func validDeal(d Deal, r Roster, generation uint32, postQuantum bool) error {
 	}
 	size, form := backupKeySize, error(nil)
 	if postQuantum {
-		size, form = HybridBackupKeySize, validHashCommitments(d.Commitments, r)
+		size, form = HybridBackupKeySize, checkHashCommitments(d.Commitments, r)
 	}
 	if err := cmp.Or(validSize("the backup key", d.Backup, size, size), form); err != nil {
 		return err

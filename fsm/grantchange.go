@@ -70,7 +70,7 @@ func (c ChangeGrants) apply(x *execution) error {
 	approved := make([][]Approval, len(c.Add))
 	for i, asked := range c.Add {
 		var err error
-		if approved[i], err = (&Grant{Rule: asked.Rule}).demandForSignOff(x, whyGivesSignOff); err != nil {
+		if approved[i], err = (&Grant{Rule: asked.Rule}).requireSignOffApprovals(x, whyGivesSignOff); err != nil {
 			return err
 		}
 	}

@@ -206,7 +206,7 @@ func (c ChangeGroup) apply(x *execution) error {
 	}
 	if len(c.Add) > 0 {
 		for _, g := range grants {
-			if _, err := g.demandForSignOff(x, whyGivesSignOff); err != nil {
+			if _, err := g.requireSignOffApprovals(x, whyGivesSignOff); err != nil {
 				return err
 			}
 		}

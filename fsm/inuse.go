@@ -23,8 +23,8 @@ type HeldDestruction struct {
 	Wait time.Duration `cbor:"2,keyasint,omitempty"`
 }
 
-// Protects reports whether the key's class keeps the version from being destroyed while it is in use.
-func (s *State) Protects(k *Key, v *KeyVersion) bool {
+// IsProtectedWhileInUse reports whether the key's class keeps the version from being destroyed while it is in use.
+func (s *State) IsProtectedWhileInUse(k *Key, v *KeyVersion) bool {
 	class := s.Classes().Record(k.Class)
 	return class != nil && class.ProtectInUse != 0 && v.State < StateDestroying && v.CompromisedAt.IsZero() && !v.InUseOverridden
 }
@@ -32,7 +32,7 @@ func (s *State) Protects(k *Key, v *KeyVersion) bool {
 // whyInUse returns why a version counts as in use, so that destroying it needs an override. ordered is the time at which the destruction is
 // ordered. The reason is returned twice: as a value to store, and in words for messages. Both are empty if no override is needed.
 func (s *State) whyInUse(k *Key, v *KeyVersion, ordered Time) (FateCause, string) {
-	if !s.Protects(k, v) {
+	if !s.IsProtectedWhileInUse(k, v) {
 		return "", ""
 	}
 	class := s.Classes().Record(k.Class)
@@ -45,7 +45,7 @@ func (s *State) whyInUse(k *Key, v *KeyVersion, ordered Time) (FateCause, string
 		return BecauseAsked, "a caller asked for it at " + stamp(use.LastAsked) + ", while it was scheduled for destruction"
 	case recent(use.LastUsed):
 		return BecauseUsed, "it was used at " + stamp(use.LastUsed)
-	case k.Kind().HandedOut():
+	case k.Kind().HasFetchableSecret():
 		return BecauseHandedOut, "it is handed out to clients"
 	case recent(since) && v.CreatedAt.Before(since):
 		return BecauseUnrecorded, "the record of its uses is complete only since " + stamp(since)
@@ -63,9 +63,9 @@ func (s *State) usesRecordedSince(class *Class) Time {
 	return s.ledger.Since
 }
 
-// NeedsOverride returns an error if a version is in use, so that destroying it needs an override. Version 0 means every version of the key.
+// CheckNotInUse returns an error if a version is in use, so that destroying it needs an override. Version 0 means every version of the key.
 // It also works for a version that is still active, so a caller can check before it deactivates the key.
-func (s *State) NeedsOverride(k *Key, version Version, now Time) error {
+func (s *State) CheckNotInUse(k *Key, version Version, now Time) error {
 	target := suggest.Args("%s", k.Name)
 	if version != 0 {
 		target = target.With("--version %d", version)
@@ -80,9 +80,9 @@ func (s *State) NeedsOverride(k *Key, version Version, now Time) error {
 	return nil
 }
 
-// DependsOnUses returns the key that a command is about, if recent uses of that key can change the command's outcome. Otherwise it returns
-// nil. The proposer should have all nodes report their uses of that key before it proposes the command.
-func (s *State) DependsOnUses(c Command) *Key {
+// KeyWhoseUsesAffect returns the key that a command is about, if recent uses of that key can change the command's outcome. Otherwise it
+// returns nil. The proposer should have all nodes report their uses of that key before it proposes the command.
+func (s *State) KeyWhoseUsesAffect(c Command) *Key {
 	var (
 		k       *Key
 		version Version
@@ -101,7 +101,7 @@ func (s *State) DependsOnUses(c Command) *Key {
 		k, version = s.KeyRecord(KeyName(due.Subject)), due.Version
 	}
 	protected := func(v KeyVersion) bool {
-		return (version == 0 || version == v.Version) && (s.Protects(k, &v) || v.DestroysConditionally())
+		return (version == 0 || version == v.Version) && (s.IsProtectedWhileInUse(k, &v) || v.DestroysConditionally())
 	}
 	if k == nil || !slices.ContainsFunc(k.Versions, protected) {
 		return nil
@@ -120,12 +120,12 @@ func (c ChangeKey) checkInUse(x *execution, k *Key) error {
 	case c.OverrideInUse || c.Action != ActionDestroy || x.alone:
 		return nil
 	}
-	return x.state.NeedsOverride(k, c.Version, x.state.now)
+	return x.state.CheckNotInUse(k, c.Version, x.state.now)
 }
 
-// settleWait updates a version's scheduled destruction for a ChangeKey command. Destroying begins the waiting period, cancelling ends it,
-// and reporting a compromise may resume a held destruction. It returns the text to add to the event's detail.
-func (c ChangeKey) settleWait(x *execution, k *Key, v *KeyVersion) (detail string) {
+// updateDestructionWait updates a version's scheduled destruction for a ChangeKey command. Destroying begins the waiting period, cancelling
+// ends it, and reporting a compromise may resume a held destruction. It returns the text to add to the event's detail.
+func (c ChangeKey) updateDestructionWait(x *execution, k *Key, v *KeyVersion) (detail string) {
 	switch {
 	case c.Action == ActionDestroy:
 		detail = c.conditionDetail(x, k, v) // must come first: once beginWait records an override, the version no longer counts as in use

@@ -134,7 +134,8 @@ func TestAUseThatIsReportedLateHoldsTheDestruction(t *testing.T) {
 	s.must(destroyK)
 	s.pass(destroyWait)
 	due := fsm.ExecuteDue{Due: s.dueOf("k", fsm.DueDestroy)}
-	if state := s.m.State(); state.DependsOnUses(due) == nil || state.DependsOnUses(destroyK) == nil || state.DependsOnUses(overrideK) != nil {
+	if state := s.m.State(); state.KeyWhoseUsesAffect(due) == nil || state.KeyWhoseUsesAffect(destroyK) == nil ||
+		state.KeyWhoseUsesAffect(overrideK) != nil {
 		t.Error("the nodes' reports are needed for the order and for the date, and not for an override")
 	}
 	s.report(fsm.UsedVersion{At: used})

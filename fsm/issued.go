@@ -232,7 +232,7 @@ func (c Issued) record(x *execution, k Key, is Issuer, longest time.Duration) er
 	s := x.state
 	v, has := k.Version(c.Version)
 	chain, _ := is.Chain(c.Version)
-	if err := cmp.Or(c.valid(), chain.MayIssue(s), s.Issuers().Banned(&c, x.entry.Actor)); err != nil {
+	if err := cmp.Or(c.valid(), chain.CheckMayIssue(s), s.Issuers().Banned(&c, x.entry.Actor)); err != nil {
 		return err
 	}
 	switch p := s.Permit(x.deed.Action, &k, v, ""); {
@@ -419,5 +419,5 @@ func (is Issuers) Unexpired() iter.Seq[*Issued] {
 func (is Issuers) Distrusted(key KeyName) bool {
 	c, has := is.Signing(key)
 	v, _ := is.state.KeyRecord(key).Version(c.Version)
-	return has && v.State == StateActive && (c.MayIssue(is.state) != nil || is.CompromisedAbove(c) != nil)
+	return has && v.State == StateActive && (c.CheckMayIssue(is.state) != nil || is.CompromisedAbove(c) != nil)
 }

@@ -225,7 +225,7 @@ func (is Issuers) Signing(key KeyName) (Chain, bool) {
 		return c, true
 	}
 	for _, c := range slices.Backward(i.Chains) {
-		if v, _ := k.Version(c.Version); !v.publishedAhead() && !v.waitsToIssue() {
+		if v, _ := k.Version(c.Version); !v.isPendingSuccessor() && !v.waitsToIssue() {
 			return c, true
 		}
 	}
@@ -384,7 +384,7 @@ func (c SetIssuer) apply(x *execution) error {
 	}
 	told.Detail += " issues_at=" + stamp(x.state.now.Add(c.PublishFor))
 	x.emit(told)
-	k.publishFirst(x, issuing, c.Chain.Version, c.PublishFor)
+	k.delaySwitchForCRL(x, issuing, c.Chain.Version, c.PublishFor)
 	return nil
 }
 

@@ -49,15 +49,15 @@ func (c StopIssuing) stop(x *execution) {
 	x.emitWith(c, Event{Subject: keySubject(c.Key), SubjectID: string(x.state.KeyRecord(c.Key).ID), Detail: "revoked=" + c.Revoked})
 }
 
-// stopRevokedCAs stops every CA that issues under a revoked certificate, as endsCA defines it. Only certificates for which concerned
-// returns true are considered.
+// stopRevokedCAs stops every CA that issues under a revoked certificate, as mustStopCAsUnder defines it. Only certificates for which
+// concerned returns true are considered.
 func (x *execution) stopRevokedCAs(concerned func(*Issued) bool) {
 	issuers := x.state.Issuers()
 	for _, one := range issuers.All() {
 		chain, _ := issuers.Signing(one.Key)
 		for _, id := range chain.Above {
 			above, has := x.state.issued.Get(id)
-			if has && !chain.Barred && issuers.endsCA(above) && concerned(above) {
+			if has && !chain.Barred && issuers.mustStopCAsUnder(above) && concerned(above) {
 				StopIssuing{Key: one.Key, Revoked: id}.stop(x)
 				break
 			}
@@ -74,21 +74,21 @@ func (x *execution) stopCAsUnder(revoked *Issued) {
 	x.stopRevokedCAs(func(above *Issued) bool { return above.Key == revoked.Key && above.Subject == revoked.Subject })
 }
 
-// stopCAsAtRaise runs when the cluster is raised to GenerationsLevel. It stops each CA whose certificate was revoked before the raise,
+// stopCAsAtLevelRaise runs when the cluster is raised to GenerationsLevel. It stops each CA whose certificate was revoked before the raise,
 // unless the CA has since moved to another certificate.
-func (x *execution) stopCAsAtRaise() {
+func (x *execution) stopCAsAtLevelRaise() {
 	x.stopRevokedCAs(func(*Issued) bool { return true })
 }
 
-// endsCA reports whether the CAs that issue under the certificate c must stop. They must if c, or another certificate for the same key, has
-// been revoked. A revocation with the cause "superseded" does not count.
-func (is Issuers) endsCA(c *Issued) bool {
+// mustStopCAsUnder reports whether the CAs that issue under the certificate c must stop. They must if c, or another certificate for the
+// same key, has been revoked. A revocation with the cause "superseded" does not count.
+func (is Issuers) mustStopCAsUnder(c *Issued) bool {
 	return (c.Revoked() && c.Cause != causeSuperseded) || is.Banned(c, "") != nil
 }
 
-// MayIssue returns an error if the CA must not issue under this chain: either the chain contains a revoked certificate (see Stands), or
-// StopIssuing has barred it.
-func (c Chain) MayIssue(s *State) error {
+// CheckMayIssue returns an error if the CA must not issue under this chain: either the chain contains a revoked certificate (see Stands),
+// or StopIssuing has barred it.
+func (c Chain) CheckMayIssue(s *State) error {
 	if err := c.Stands(s); err != nil || !c.Barred {
 		return err
 	}
@@ -110,16 +110,16 @@ func (is Issuers) checkAfterStop(i *Issuer, next Chain) error {
 			"(conclave help ca-revoked)", i.Key)
 	}
 	if len(next.Certificates) == 1 {
-		return is.MayBecomeRoot(i.Key)
+		return is.CheckMayBecomeRoot(i.Key)
 	}
-	return is.MayCertify(i.Key, next.Version, is.ParentOf(next))
+	return is.CheckMayCertify(i.Key, next.Version, is.ParentOf(next))
 }
 
-// MayCertify returns an error if parent must not certify version v of a stopped CA. An empty parent means an external CA.
+// CheckMayCertify returns an error if parent must not certify version v of a stopped CA. An empty parent means an external CA.
 //
 // The version is refused if a different parent certified it before the stop. Anything that the version issues would also verify under that
 // older certificate. Without this check, any parent could therefore put the CA back into service under the former parent.
-func (is Issuers) MayCertify(name KeyName, v Version, parent KeyName) error {
+func (is Issuers) CheckMayCertify(name KeyName, v Version, parent KeyName) error {
 	i := is.Of(name)
 	if i.StoppedAt == 0 {
 		return nil
@@ -137,9 +137,9 @@ func (is Issuers) MayCertify(name KeyName, v Version, parent KeyName) error {
 	return nil
 }
 
-// MayBecomeRoot returns an error if an intermediate CA that was stopped tries to sign its own certificate. Only a parent's signature may
-// put such a CA back into service.
-func (is Issuers) MayBecomeRoot(name KeyName) error {
+// CheckMayBecomeRoot returns an error if an intermediate CA that was stopped tries to sign its own certificate. Only a parent's signature
+// may put such a CA back into service.
+func (is Issuers) CheckMayBecomeRoot(name KeyName) error {
 	if c, _ := is.Signing(name); c.Barred && len(c.Certificates) > 1 {
 		return refuse(CodeState, "%s was revoked, so it needs a parent's certificate, and cannot sign its own "+
 			"(conclave help ca-revoked)", name)

@@ -27,8 +27,8 @@ func (v *KeyVersion) plannedSwitch() Time {
 	return 0
 }
 
-// SwitchAt returns when a certified version of a CA will start to issue. It returns zero if the version is not waiting to issue.
-func (k *Key) SwitchAt(n Version) Time {
+// StartsIssuingAt returns when a certified version of a CA will start to issue. It returns zero if the version is not waiting to issue.
+func (k *Key) StartsIssuingAt(n Version) Time {
 	if v := k.VersionRecord(n); v != nil && v.PublishFor != 0 {
 		return v.plannedSwitch()
 	}
@@ -58,11 +58,11 @@ func (c SetIssuer) checkPublication(x *execution, k *Key) (Version, error) {
 	if c.Chain == nil {
 		return 0, invalid("a time of publication needs a certificate")
 	}
-	if err := ValidPublication(c.PublishFor); err != nil {
+	if err := CheckPublicationPeriod(c.PublishFor); err != nil {
 		return 0, err
 	}
 	present, certified := x.state.Issuers().Signing(k.Name)
-	if !certified || !present.NotAfter.After(x.state.now) || present.MayIssue(x.state) != nil ||
+	if !certified || !present.NotAfter.After(x.state.now) || present.CheckMayIssue(x.state) != nil ||
 		k.VersionRecord(present.Version).State != StateActive {
 		return 0, nil
 	}
@@ -79,17 +79,17 @@ func (c SetIssuer) checkPublication(x *execution, k *Key) (Version, error) {
 	return present.Version, nil
 }
 
-// ValidPublication returns an error unless d is a valid time for a CA's next version to publish its CRL before it issues.
-func ValidPublication(d time.Duration) error {
+// CheckPublicationPeriod returns an error unless d is a valid time for a CA's next version to publish its CRL before it issues.
+func CheckPublicationPeriod(d time.Duration) error {
 	if d < time.Second || d > MaxPeriod || d%time.Millisecond != 0 {
 		return invalid("the time of publication is %s: it must be whole milliseconds between a second and 100 years", d)
 	}
 	return nil
 }
 
-// publishFirst delays a CA's switch to a new version, so that the new version can publish its CRL first. The parameter issuing names the
-// version that is primary during the wait, and next names the version that takes over afterwards.
-func (k Key) publishFirst(x *execution, issuing, next Version, wait time.Duration) {
+// delaySwitchForCRL delays a CA's switch to a new version, so that the new version can publish its CRL first. The parameter issuing names
+// the version that is primary during the wait, and next names the version that takes over afterwards.
+func (k Key) delaySwitchForCRL(x *execution, issuing, next Version, wait time.Duration) {
 	if k.Primary != issuing {
 		k.makePrimary(x, issuing)
 		x.emit(Event{
@@ -114,9 +114,9 @@ func (x *execution) replanSwitchesAfterRevocation() {
 			k, _ := x.state.Key(one.Key)
 			switch v, _ := k.Version(c.Version); {
 			case !v.waitsToIssue():
-			case c.MayIssue(x.state) != nil:
+			case c.CheckMayIssue(x.state) != nil:
 				k.putVersion(x, v.withoutIssuingWait())
-			case signing.MayIssue(x.state) != nil:
+			case signing.CheckMayIssue(x.state) != nil:
 				v.Dates = v.Dates.with(func(d *Dates) { d.IssuesAt = x.state.now })
 				k.putVersion(x, v)
 			}
@@ -131,8 +131,9 @@ func (v KeyVersion) withoutIssuingWait() KeyVersion {
 	return v
 }
 
-// takeOver makes a CA's version start issuing when its time of publication is over. It is for a version that was certified by hand.
-func (k Key) takeOver(x *execution, d Due) {
+// switchIssuingVersion makes a CA's version start issuing when its time of publication is over. It is for a version that was certified by
+// hand.
+func (k Key) switchIssuingVersion(x *execution, d Due) {
 	if d.Version > k.Primary {
 		k.makePrimary(x, d.Version)
 		x.emit(Event{

@@ -140,7 +140,7 @@ func TestAWithdrawalKeepsANamedVersionThatALifetimeFinishes(t *testing.T) {
 func TestALongerLifetimeReleasesOnlyTheReadsThatItCovers(t *testing.T) {
 	s := rotated(t, 6, storing(lifetime))
 	s.pass(lifetime + aDay)
-	if k := s.m.State().KeyRecord("k"); !s.m.State().Schedule().ReadWouldKeep(k, k.VersionRecord(1), s.clock) {
+	if k := s.m.State().KeyRecord("k"); !s.m.State().Schedule().WouldKeepVersionIfRead(k, k.VersionRecord(1), s.clock) {
 		t.Error("a node would not report the read at once")
 	}
 	s.isUsed()
@@ -247,7 +247,7 @@ func TestRaisingTheLevelKeepsWhatWasSeenToBeNeeded(t *testing.T) {
 	for cause, history := range historiesAtLevel5 {
 		s := scheduledAt(t, 5)
 		history(s)
-		first, found := s.m.State().Schedule().FirstDisputed(new(s.key("k")), 2)
+		first, found := s.m.State().Schedule().FirstStillNeededVersion(new(s.key("k")), 2)
 		if !found || first.Version != 1 || first.Cause != cause {
 			t.Errorf("%s: below level 6, a job would stop at %+v", cause, first)
 		}

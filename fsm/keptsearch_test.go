@@ -142,7 +142,7 @@ func (w *world) call(op fsm.Action, n fsm.Version) bool {
 
 // refuse reports a refused call if a node would.
 func (w *world) refuse(n fsm.Version, r fsm.Refusal) {
-	used, send := w.state.Schedule().ReportOf(r, w.state.KeyRecord("k"), w.version(n), w.clock)
+	used, send := w.state.Schedule().BuildRefusalReport(r, w.state.KeyRecord("k"), w.version(n), w.clock)
 	if w.as07 && r.Searched {
 		used = fsm.UsedVersion{Searched: true}
 	}
@@ -153,7 +153,7 @@ func (w *world) refuse(n fsm.Version, r fsm.Refusal) {
 
 // signOffRange stops the range where a node would, and reports whether the state machine accepts it.
 func (w *world) signOffRange(below fsm.Version) bool {
-	if first, found := w.state.Schedule().FirstHeld(w.state.KeyRecord("k"), below); found && !w.as07 {
+	if first, found := w.state.Schedule().FirstHeldVersion(w.state.KeyRecord("k"), below); found && !w.as07 {
 		below = first.Version
 	}
 	return provided(w.apply(fsm.SignOff{Name: "k", Below: below, Grant: w.grant}), func() { w.promise.signOffRange(below) })

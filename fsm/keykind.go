@@ -273,8 +273,8 @@ func KindNamed(name string) *KeyKind {
 	return &KeyKind{Name: name, Noun: unknownKind}
 }
 
-// ValidKinds returns an error if any of the names is not a known kind of key, or if there are more names than kinds.
-func ValidKinds(names ...string) error {
+// CheckKindNames returns an error if any of the names is not a known kind of key, or if there are more names than kinds.
+func CheckKindNames(names ...string) error {
 	if len(names) > len(keyKinds) {
 		return invalid("%d kinds of key are named, and there are only %d", len(names), len(keyKinds))
 	}
@@ -294,8 +294,8 @@ func (kind *KeyKind) Allows(a Action) bool {
 	return slices.Contains(kind.Uses, a) || slices.Contains(kind.Commands, a)
 }
 
-// ShownBy reports whether clients of the protocol can see keys of this kind.
-func (kind *KeyKind) ShownBy(p Protocol) bool { return kind.Protocols&p != 0 }
+// IsVisibleTo reports whether clients of the protocol can see keys of this kind.
+func (kind *KeyKind) IsVisibleTo(p Protocol) bool { return kind.Protocols&p != 0 }
 
-// HandedOut reports whether clients can fetch the secret of a key of this kind, as they can for a KMIP object.
-func (kind *KeyKind) HandedOut() bool { return kind.Allows(OpFetch) }
+// HasFetchableSecret reports whether clients can fetch the secret of a key of this kind, as they can for a KMIP object.
+func (kind *KeyKind) HasFetchableSecret() bool { return kind.Allows(OpFetch) }

@@ -383,7 +383,7 @@ func (s *State) setKey(k Key) {
 		k.bury(s)
 		return
 	}
-	stored := storeKey(&k)
+	stored := newStoredKey(&k)
 	was, replaced := s.keys.Set(k.Name, stored)
 	s.byName.set(stored)
 	s.unsummed = append(s.unsummed, stored)

@@ -9,7 +9,7 @@ import (
 // before it writes anything.
 func ValidKeySettings(c CreateKey) error {
 	return cmp.Or(ValidKeyName(string(c.Name)), validLabels(c.Labels), validMetadata(c.Metadata),
-		validRotation(c.RotateEvery), c.Issues.check(c, origin{}, oldestLevel), c.validDerivation(), c.checkNoRotation(origin{}))
+		validRotation(c.RotateEvery), c.Issues.check(c, origin{}, oldestLevel), c.checkDerivationMode(), c.checkNoRotation(origin{}))
 }
 
 // ValidKeyInClass runs the checks that a class makes of a key's algorithm and of its own usage limit, for the same purpose.

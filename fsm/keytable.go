@@ -17,7 +17,7 @@ var keyTable = kind{
 		s.scanKeys(func(_ KeyName, k *Key) bool { return yield(k) })
 	},
 	read: reading((*restoration).restoreKey, func(s *restoration, k *Key) error {
-		stored := storeKey(k)
+		stored := newStoredKey(k)
 		// Compute the checksum by encoding the key again, and not from the snapshot's bytes. The snapshot may have encoded the same key
 		// differently, which would later make the key look damaged.
 		stored.setSum(s.state.scratchFrame.sumOfKey(k))

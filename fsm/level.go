@@ -56,7 +56,7 @@ func (c RaiseFeatureLevel) apply(x *execution) error {
 		x.raiseToKeptLevel()
 	}
 	if c.Level == GenerationsLevel {
-		x.stopCAsAtRaise()
+		x.stopCAsAtLevelRaise()
 	}
 	return nil
 }

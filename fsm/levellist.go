@@ -111,7 +111,7 @@ const (
 	shortDestinationLevel = 3
 
 	// WayOutLevel is the feature level from which Apply enforces the invariants for wallets that vault/wallet/DESIGN.md lists. For clusters
-	// below this level, see Wallets.Vet.
+	// below this level, see Wallets.AssessBeforeProposal.
 	WayOutLevel = 3
 
 	// SeedLevel is the feature level from which each node's HSM token has a seed. No seed is created below this level, because the node

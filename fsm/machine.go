@@ -72,7 +72,7 @@ func (m *Machine) Apply(index uint64, data []byte) (Result, []Event, error) {
 	m.work.advance(e.Time)
 	x := &execution{state: m.work, entry: e, deed: DeedOf(e.Command), index: index}
 	result := x.run()
-	m.work.sumNewRecords()
+	m.work.checksumNewRecords()
 	if x.stop != nil {
 		return Result{}, nil, fmt.Errorf("applying index %d: %w", index, x.stop)
 	}

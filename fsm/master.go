@@ -128,7 +128,7 @@ func (c Ceremony) putInForce(x *execution) {
 		}
 	case PurposeRotation:
 		m.Rotation = &Rotation{From: before.Generation, Former: deal.Former, Rewrapper: deal.Rewrapper, Check: before.Check, Versions: uint64(x.state.wrapped[before.Generation%2]), Last: x.index}
-		m.Rotation.LeavesClassical = m.PostQuantum() && !before.PostQuantum()
+		m.Rotation.LeavesClassical = m.IsPostQuantum() && !before.IsPostQuantum()
 		m.Rotation.Exposure = x.state.Ceremonies().exposure()
 		if r := before.Rotation; r.Step(x.state) != StepDone { // the end of this rotation is the end of that one
 			m.Rotation.Destruction.Except, m.Rotation.Exposure = r.Destruction.Except, cmp.Or(m.Rotation.Exposure, r.Exposure)

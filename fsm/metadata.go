@@ -399,7 +399,7 @@ func (c UpdateKey) updated(x *execution, k Key) (Key, []string, error) {
 	}
 	k.Metadata = newMetadata(meta)
 	if c.NeverExportable && !k.NeverExportable {
-		if k.Kind().HandedOut() {
+		if k.Kind().HasFetchableSecret() {
 			return k, nil, k.errObjectIsFixed()
 		}
 		k.NeverExportable, told = true, append(told, "never_exportable")

@@ -106,9 +106,9 @@ func (m *Misuse) Critical() bool {
 	return m.Kind.Critical() && (m.Kind != DestructionTried || m.Which != StaleMAC)
 }
 
-// Slot returns the key under which the record is stored in the state's table. Attempts that belong in the same record have the same slot.
-// The slot begins with the record's kind.
-func (m *Misuse) Slot() string {
+// TableKey returns the key under which the record is stored in the state's table. Attempts that belong in the same record have the same
+// slot. The slot begins with the record's kind.
+func (m *Misuse) TableKey() string {
 	return fmt.Sprintf("%s\n%s\n%s\n%d\n%s\n%t", m.Kind, m.Who, m.Key, m.Version, m.Which, m.Folded)
 }
 
@@ -169,8 +169,8 @@ type Misuses struct{ state *State }
 // Misuses returns the view of the records of misuse.
 func (s *State) Misuses() Misuses { return Misuses{s} }
 
-// Recorded reports whether the cluster's feature level has such records.
-func (ms Misuses) Recorded() bool { return ms.state.FeatureLevel() >= MisuseLevel }
+// AreSupported reports whether the cluster's feature level has such records.
+func (ms Misuses) AreSupported() bool { return ms.state.FeatureLevel() >= MisuseLevel }
 
 // Open yields the unacknowledged records of one kind, or of all kinds if kind is empty.
 func (ms Misuses) Open(kind MisuseKind) iter.Seq[*Misuse] {
@@ -196,14 +196,14 @@ func (ms Misuses) Get(id string) (found *Misuse) {
 // record.
 func (ms Misuses) HasOpenRecord(m Misuse) bool {
 	m = m.FoldIfNoRoom(ms.Open(m.Kind))
-	have, has := ms.state.misuses.Get(m.Slot())
+	have, has := ms.state.misuses.Get(m.TableKey())
 	return has && have.AcknowledgedIndex == 0
 }
 
-// Settled reports whether the attempts in m happened before their record was acknowledged, so that they need no new alert. Both the log
-// index and the time must show that, because the reporting node may lag behind the log, and its clock may be wrong.
-func (ms Misuses) Settled(m Misuse) bool {
-	have, has := ms.state.misuses.Get(m.Slot())
+// IsAlreadyAcknowledged reports whether the attempts in m happened before their record was acknowledged, so that they need no new alert.
+// Both the log index and the time must show that, because the reporting node may lag behind the log, and its clock may be wrong.
+func (ms Misuses) IsAlreadyAcknowledged(m Misuse) bool {
+	have, has := ms.state.misuses.Get(m.TableKey())
 	return has && m.Seen < have.AcknowledgedIndex && m.Last <= have.Acknowledged
 }
 
@@ -227,7 +227,7 @@ func (c ReportMisuse) apply(x *execution) error {
 		}
 	}
 	for _, m := range c.Seen {
-		if ms := x.state.Misuses(); !ms.Settled(m) && !ms.Settled(m.FoldIfNoRoom(ms.Open(m.Kind))) {
+		if ms := x.state.Misuses(); !ms.IsAlreadyAcknowledged(m) && !ms.IsAlreadyAcknowledged(m.FoldIfNoRoom(ms.Open(m.Kind))) {
 			x.raiseMisuse(m)
 		}
 	}
@@ -240,7 +240,7 @@ func (x *execution) raiseMisuse(m Misuse) {
 	m = m.FoldIfNoRoom(x.state.Misuses().Open(m.Kind))
 	m.Last = min(max(m.Last, 1), now)
 	m.First = min(max(m.First, 1), m.Last)
-	slot := m.Slot()
+	slot := m.TableKey()
 	if have, has := x.state.misuses.Get(slot); has && have.AcknowledgedIndex == 0 {
 		if m = have.With(m); m.Kind.Critical() && now.Sub(m.Raised) >= RemindAfter {
 			m.Raised = now
@@ -276,11 +276,11 @@ func (c AcknowledgeMisuse) apply(x *execution) error {
 	}
 	m := *have
 	m.Acknowledged, m.AcknowledgedIndex = x.state.now, x.index
-	x.state.misuses.Set(m.Slot(), &m)
+	x.state.misuses.Set(m.TableKey(), &m)
 	closed := slices.DeleteFunc(x.state.misuses.Values(), func(m *Misuse) bool { return m.AcknowledgedIndex == 0 })
 	if len(closed) > maxAcknowledged {
 		oldest := slices.MinFunc(closed, func(a, b *Misuse) int { return cmp.Compare(a.AcknowledgedIndex, b.AcknowledgedIndex) })
-		x.state.misuses.Delete(oldest.Slot())
+		x.state.misuses.Delete(oldest.TableKey())
 	}
 	x.emit(Event{Subject: clusterSubject, SubjectID: m.ID})
 	return nil

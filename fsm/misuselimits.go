@@ -34,7 +34,7 @@ func fullnessOf(spent, limit *big.Int) fullness {
 // raiseLimitMisuse records a Misuse, which raises an alert, if a limit has just become nearly spent or exhausted. before and after say how
 // full the limit was before and after the current log entry.
 func (x *execution) raiseLimitMisuse(before, after fullness, m Misuse) {
-	if after <= before || !x.state.Misuses().Recorded() {
+	if after <= before || !x.state.Misuses().AreSupported() {
 		return
 	}
 	if m.Kind = LimitNearlySpent; after == exhausted {
@@ -71,7 +71,7 @@ func (x *execution) noteSpent(k *Key, before, after Use, by Actor) {
 // delay.
 func (l Ledger) MayHaveCrossedLimit(id KeyID) bool {
 	k := l.state.KeyRecordByID(id)
-	if k == nil || !l.state.Misuses().Recorded() {
+	if k == nil || !l.state.Misuses().AreSupported() {
 		return false
 	}
 	u := l.current(k)
@@ -84,9 +84,9 @@ func (l Ledger) MayHaveCrossedLimit(id KeyID) bool {
 	return false
 }
 
-// noteLimits raises an alert for each of the wallet's limits that the transaction makes nearly spent or exhausted. Call it before the
+// raiseLimitAlerts raises an alert for each of the wallet's limits that the transaction makes nearly spent or exhausted. Call it before the
 // transaction is added to the wallet's totals.
-func (d *decision) noteLimits(x *execution) {
+func (d *decision) raiseLimitAlerts(x *execution) {
 	for _, use := range d.limits {
 		var l *Limit // stays nil if this is the limit on fees, which has no destinations
 		what := "in fees"

@@ -66,7 +66,7 @@ func HolderName(cluster string, role Role, text string) string {
 // Alike reports whether a restriction of w reaches other. Names from a provider or an external CA match in any case,
 // because that system chooses the spelling. Never use it to give a right.
 func (w Who) Alike(other Who) bool {
-	return w == other || w.Authority() != "" && sameFolded(string(w), string(other))
+	return w == other || w.Authority() != "" && equalIgnoringCase(string(w), string(other))
 }
 
 // NamesAlike reports whether the label users has a name that a restriction of who reaches.
@@ -84,7 +84,7 @@ func (c *Cluster) reaches(restricted, who Who) bool {
 
 // sameForeign compares two names of one authority for a restriction, by the rule of the cluster's feature level.
 func (c *Cluster) sameForeign(a, b string) bool {
-	return a == b || c.matchesAlike() && sameFolded(a, b)
+	return a == b || c.matchesAlike() && equalIgnoringCase(a, b)
 }
 
 // Spellings lists the spellings of a name, whatever its case, that belong to people who have logged in or who may decrypt under an
@@ -113,7 +113,7 @@ func (f Foreign) Respelled(w Who) Who {
 
 // DeniesAlike finds the denial of an identity in any case. Nodes enforce it at every feature level, Apply from level 2.
 func (a *ForeignAuthority) DeniesAlike(identity string) (Denial, bool) {
-	i := slices.IndexFunc(a.Denied, func(d Denial) bool { return d.Identity != "" && sameFolded(d.Identity, identity) })
+	i := slices.IndexFunc(a.Denied, func(d Denial) bool { return d.Identity != "" && equalIgnoringCase(d.Identity, identity) })
 	if i < 0 {
 		return Denial{}, false
 	}

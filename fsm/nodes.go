@@ -375,7 +375,7 @@ func validNodeBytes(n Node) error {
 			return err
 		}
 	}
-	return n.validHybrid()
+	return n.checkHybridKey()
 }
 
 // ReplaceGossipKey gives the members that stay another key for gossip, each sealed to its HSM. Who left knows only the former one.

@@ -115,7 +115,7 @@ func (a Attribute) equal(b Attribute) bool {
 	return a.sameValue(b) && a.Index == b.Index && a.URI == b.URI
 }
 
-func validAttributes(all []Attribute) error {
+func checkAttributes(all []Attribute) error {
 	if len(all) > MaxAttributes {
 		return invalid("an object may have at most %d attributes; this one has %d", MaxAttributes, len(all))
 	}
@@ -207,9 +207,9 @@ func (a Attribute) term() string {
 	return string(sum[:termSize])
 }
 
-// scheduledTerm converts the index term of an object's name into the term that is used while the object is scheduled for destruction.
+// scheduledIndexTerm converts the index term of an object's name into the term that is used while the object is scheduled for destruction.
 // Ordinary searches do not use that term, so they do not find the object.
-func scheduledTerm(term string) string {
+func scheduledIndexTerm(term string) string {
 	return Attribute{Name: "Scheduled", Value: []byte(term)}.term()
 }
 
@@ -229,7 +229,7 @@ func (k *Key) objectTerms() (terms []string) {
 	case k.Object != nil && k.PrimaryVersion().State == StateDestroyScheduled:
 		for _, a := range k.Object.Attributes {
 			if a.Name == AttributeName {
-				terms = append(terms, scheduledTerm(a.term()))
+				terms = append(terms, scheduledIndexTerm(a.term()))
 			}
 		}
 	}
@@ -267,12 +267,13 @@ type ObjectFilter struct {
 func (f ObjectFilter) matches(s *State, k *Key, now Time) bool {
 	o, created, id := k.Object, k.ObjectInitialDate(), KeyID(k.ObjectIdentifier())
 	lacks := func(want Attribute) bool { return !slices.ContainsFunc(o.Attributes, want.sameValue) }
-	return unsetOr(f.ID, id) && unsetOr(f.Type, o.Type) && unsetOr(f.Algorithm, o.Algorithm) && unsetOr(f.Bits, o.Bits) &&
+	return isUnsetOrEqual(f.ID, id) && isUnsetOrEqual(f.Type, o.Type) && isUnsetOrEqual(f.Algorithm, o.Algorithm) &&
+		isUnsetOrEqual(f.Bits, o.Bits) &&
 		o.UsageMask&f.UsageMask == f.UsageMask && (f.State == StateUnknown || f.State == s.ShownState(k, now)) &&
 		!created.Before(f.From) && (f.Until.IsZero() || !created.After(f.Until)) && !slices.ContainsFunc(f.Attributes, lacks)
 }
 
-func unsetOr[T comparable](want, have T) bool {
+func isUnsetOrEqual[T comparable](want, have T) bool {
 	var unset T
 	return want == unset || want == have
 }
@@ -299,7 +300,7 @@ func (s *State) Objects(folder Scope, f ObjectFilter, now Time) (found []*Key) {
 // State is ignored, because every such object had to be deactivated before its destruction could be scheduled.
 func (s *State) ScheduledObjects(folder Scope, f ObjectFilter, now Time) []*Key {
 	f.State = StateUnknown
-	return s.objectsWith(scheduledTerm(f.term()), folder, f, now)
+	return s.objectsWith(scheduledIndexTerm(f.term()), folder, f, now)
 }
 
 func (s *State) objectsWith(term string, folder Scope, f ObjectFilter, now Time) (found []*Key) {

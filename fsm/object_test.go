@@ -219,7 +219,7 @@ func TestClientsWhoseCertificatesEnd(t *testing.T) {
 	ending := func(days time.Duration, want ...fsm.Who) {
 		t.Helper()
 		now := opening.Add(days * aDay)
-		if got := s.m.State().ObjectClientsEnding(now, now.Add(30*aDay)); !slices.Equal(got, want) {
+		if got := s.m.State().ExpiringObjectClients(now, now.Add(30*aDay)); !slices.Equal(got, want) {
 			t.Errorf("on day %d: %v, want %v", days, got, want)
 		}
 	}

@@ -77,22 +77,22 @@ func (s *State) CertificatesInUse(by Time) (found []*Certificate) {
 	return found
 }
 
-// ObjectClientsEnding returns the KMIP clients that are about to lose access because a certificate expires at or before the time by. A
+// ExpiringObjectClients returns the KMIP clients that are about to lose access because a certificate expires at or before the time by. A
 // certificate counts if it was neither renewed nor revoked, or if a machine still uses it.
 //
 // Each issued certificate is considered separately, because database replicas share one name. A client stays in the list after all its
 // certificates have expired.
-func (s *State) ObjectClientsEnding(now, by Time) (ending []Who) {
-	for _, c := range s.ObjectCertificatesEnding(now, by) {
+func (s *State) ExpiringObjectClients(now, by Time) (ending []Who) {
+	for _, c := range s.ExpiringObjectClientCerts(now, by) {
 		ending = append(ending, WhoOf(ActorOf(s.cluster.ID, c.Role, c.Name)))
 	}
 	slices.Sort(ending)
 	return slices.Compact(ending)
 }
 
-// ObjectCertificatesEnding returns the expiring certificates of KMIP clients, chosen as ObjectClientsEnding describes. They are in no
+// ExpiringObjectClientCerts returns the expiring certificates of KMIP clients, chosen as ExpiringObjectClients describes. They are in no
 // order, and a certificate may appear twice.
-func (s *State) ObjectCertificatesEnding(now, by Time) []*Certificate {
+func (s *State) ExpiringObjectClientCerts(now, by Time) []*Certificate {
 	clients := s.objectClients()
 	type line struct {
 		who    Who

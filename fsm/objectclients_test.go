@@ -24,7 +24,7 @@ func TestTheAlertStaysWhileAReplicaHasTheOldCertificate(t *testing.T) {
 		for _, c := range s.m.State().CertificatesInUse(now.Add(30 * aDay)) {
 			got = append(got, c.Addresses...)
 		}
-		if ending := s.m.State().ObjectClientsEnding(now, now.Add(30*aDay)); !slices.Equal(got, want) || len(ending) != min(len(want), 1) {
+		if ending := s.m.State().ExpiringObjectClients(now, now.Add(30*aDay)); !slices.Equal(got, want) || len(ending) != min(len(want), 1) {
 			t.Errorf("held by %v, want %v; the alert names %v", got, want, ending)
 		}
 	}

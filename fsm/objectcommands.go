@@ -46,11 +46,11 @@ func (c CreateObject) check(x *execution, class string) error {
 	}
 	return cmp.Or(
 		validSize("the encrypted secret", o.Sealed, 1, MaxObjectBytes+sealedOverhead), validSize("the digest", o.Digest, 0, hashSize),
-		validAttributes(o.Attributes), validObjectDates(o.ActivateAt, o.DeactivateAt),
+		checkAttributes(o.Attributes), checkObjectDates(o.ActivateAt, o.DeactivateAt),
 		CreateKey{ID: c.ID, Name: c.key(), Algorithm: ObjectAlgorithm, Class: class, Material: c.Material}.check(x, origin{}))
 }
 
-func validObjectDates(dates ...Time) error {
+func checkObjectDates(dates ...Time) error {
 	if slices.ContainsFunc(dates, func(t Time) bool { return !t.inCalendar() }) {
 		return invalid("a date of the object is out of range")
 	}
@@ -204,7 +204,7 @@ func (c UpdateObject) apply(x *execution) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(validAttributes(c.Attributes), validObjectDates(c.ActivateAt, c.DeactivateAt)); err != nil {
+	if err := cmp.Or(checkAttributes(c.Attributes), checkObjectDates(c.ActivateAt, c.DeactivateAt)); err != nil {
 		return err
 	}
 	was, state := *k.Object, k.ObjectState(x.state.now)

@@ -43,7 +43,7 @@ func (c ImportObject) apply(x *execution) error {
 	case !slices.Contains([]KeyState{StateUnknown, StateDeactivated, StateCompromised}, c.Ended):
 		return invalid("an object cannot be imported as %s", c.Ended)
 	}
-	if err := cmp.Or(c.New.check(x, ClassStandard), validObjectDates(o.InitialAt),
+	if err := cmp.Or(c.New.check(x, ClassStandard), checkObjectDates(o.InitialAt),
 		x.checkNamesUnique(c.key(), o.Attributes, nil)); err != nil {
 		return err
 	}

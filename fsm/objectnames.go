@@ -23,8 +23,8 @@ type uniqueFolder struct {
 	Folder string `cbor:"1,keyasint,omitempty" level:"3"`
 }
 
-// UniqueNamesIn returns the outermost folder, at or above the given folder, that demands unique names, or "" if there is none.
-func (s *State) UniqueNamesIn(folder string) (outermost string) {
+// FolderRequiringUniqueNames returns the outermost folder, at or above the given folder, that demands unique names, or "" if there is none.
+func (s *State) FolderRequiringUniqueNames(folder string) (outermost string) {
 	for ; folder != ""; folder = KeyName(folder).Folder() {
 		if _, marked := s.uniqueFolders.Get(folder); marked {
 			outermost = folder
@@ -75,7 +75,7 @@ func (s *State) namesakes(folder string, a Attribute, except KeyName) iter.Seq[*
 // parameter has holds the object's attributes after the command. The parameter had holds the attributes by which Locate finds the object
 // now; names among them are not checked again.
 func (x *execution) checkNamesUnique(name KeyName, has, had []Attribute) error {
-	folder := x.state.UniqueNamesIn(name.Folder())
+	folder := x.state.FolderRequiringUniqueNames(name.Folder())
 	for _, a := range has {
 		if folder == "" || a.Name != AttributeName || slices.ContainsFunc(had, a.sameValue) {
 			continue
@@ -167,7 +167,7 @@ func (c RenameObject) renamedAttributes(s *State, k *Key) ([]Attribute, error) {
 		return nil, refuse(CodeExists, "object %s has the name %.80q already", other.Name, c.To)
 	}
 	all := append(slices.DeleteFunc(slices.Clone(k.Object.Attributes), func(a Attribute) bool { return a.Name == AttributeName }), name)
-	return all, cmp.Or(validText("the new name", c.To, MaxAttributesBytes), ValidReason(c.Reason), validAttributes(all))
+	return all, cmp.Or(validText("the new name", c.To, MaxAttributesBytes), ValidReason(c.Reason), checkAttributes(all))
 }
 
 // AtLevel returns the command to propose for renaming the object at the cluster's feature level. Below objectRepairLevel, RenameObject does
@@ -185,9 +185,9 @@ func (c RenameObject) AtLevel(s *State) (Command, Result) {
 	return UpdateObject{Name: c.Name, Revision: o.Revision, Attributes: all, ActivateAt: o.ActivateAt, DeactivateAt: o.DeactivateAt}, Result{}
 }
 
-// HideObject returns the command to propose when an officer hides an object. Below objectRepairLevel, DestroyObject.Hide does not exist, so
-// it returns the command for a client's Destroy. That command refuses an active object, and records no reason.
-func (s *State) HideObject(name KeyName, reason string) DestroyObject {
+// BuildHideCommand returns the command to propose when an officer hides an object. Below objectRepairLevel, DestroyObject.Hide does not
+// exist, so it returns the command for a client's Destroy. That command refuses an active object, and records no reason.
+func (s *State) BuildHideCommand(name KeyName, reason string) DestroyObject {
 	if s.FeatureLevel() < objectRepairLevel {
 		return DestroyObject{Name: name}
 	}

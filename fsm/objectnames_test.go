@@ -29,12 +29,12 @@ func TestNoCommandBringsADuplicateIntoAUniqueFolder(t *testing.T) {
 	s.must(newObject("other"))
 	s.turnsDown(fsm.SetObjectFolder{Folder: "a b", UniqueNames: true}, fsm.CodeInvalid, "key name")
 	s.must(fsm.SetObjectFolder{Folder: "kmip/db", UniqueNames: true})
-	if got := restored(t, snapshot(t, s.m.State())).State(); got.UniqueNamesIn("kmip/db/x") != "kmip/db" ||
+	if got := restored(t, snapshot(t, s.m.State())).State(); got.FolderRequiringUniqueNames("kmip/db/x") != "kmip/db" ||
 		!slices.Equal(got.FoldersWithDuplicates(), []string{"kmip/db"}) {
-		t.Errorf("after a snapshot: %q, %v", got.UniqueNamesIn("kmip/db/x"), got.FoldersWithDuplicates())
+		t.Errorf("after a snapshot: %q, %v", got.FolderRequiringUniqueNames("kmip/db/x"), got.FoldersWithDuplicates())
 	}
 	s.must(fsm.UpdateObject{Name: objectKey("hidden"), Attributes: []fsm.Attribute{n}, Activate: true}) // it gains no name
-	s.must(s.m.State().HideObject(objectKey("hidden"), "stray"))
+	s.must(s.m.State().BuildHideCommand(objectKey("hidden"), "stray"))
 	s.changeObject("doomed", fsm.ActionDeactivate, fsm.ActionDestroy)
 	s.wantObjectsFound(objectsWith(n), "kept")
 	if got := s.m.State().FoldersWithDuplicates(); got != nil {
@@ -105,7 +105,7 @@ func TestBelowLevel3AClientsCommandsRemoveADuplicate(t *testing.T) {
 	}
 	rename, _ := fsm.RenameObject{Name: objectKey("renamed"), To: "stray"}.AtLevel(s.m.State())
 	s.must(rename)
-	s.must(s.m.State().HideObject(objectKey("hidden"), "stray"))
+	s.must(s.m.State().BuildHideCommand(objectKey("hidden"), "stray"))
 	s.wantObjectsFound(objectsWith(objectNamed("n")), "kept")
 }
 

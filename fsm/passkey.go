@@ -61,17 +61,17 @@ func (ps Passkeys) Of(who Who) []*Passkey {
 	return slices.DeleteFunc(ps.All(), func(p *Passkey) bool { return p.Holder.Who != who })
 }
 
-// withKey returns the passkey that has the public key, or nil.
-func (ps Passkeys) withKey(key []byte) *Passkey {
+// findByPublicKey returns the passkey that has the public key, or nil.
+func (ps Passkeys) findByPublicKey(key []byte) *Passkey {
 	if p, found := ps.state.passkeys.Get(passkeyID(key)); found && bytes.Equal(p.Key, key) {
 		return p
 	}
 	return nil
 }
 
-// RequestPage returns the URL of the console's page for an approval request. If id is empty, it returns the URL of the list of requests. It
-// returns "" if the cluster has no PasskeyAddress.
-func (ps Passkeys) RequestPage(id string) string {
+// RequestPageURL returns the URL of the console's page for an approval request. If id is empty, it returns the URL of the list of requests.
+// It returns "" if the cluster has no PasskeyAddress.
+func (ps Passkeys) RequestPageURL(id string) string {
 	switch address := ps.state.cluster.PasskeyAddress; {
 	case address == "":
 		return ""
@@ -82,10 +82,10 @@ func (ps Passkeys) RequestPage(id string) string {
 	}
 }
 
-// canHoldPasskeyFunc returns a function that reports whether a group member may hold a passkey now. A member with one of the cluster's
+// newPasskeyHolderTest returns a function that reports whether a group member may hold a passkey now. A member with one of the cluster's
 // certificates may if that certificate is valid. A member who logs in through an identity provider may if the provider is trusted and the
 // member is not denied.
-func (as Approvals) canHoldPasskeyFunc() func(Member) bool {
+func (as Approvals) newPasskeyHolderTest() func(Member) bool {
 	valid, foreign := as.validOrigins(), as.state.Foreign()
 	return func(m Member) bool {
 		a := foreign.Authority(m.Who.Authority())
@@ -104,7 +104,7 @@ func (as Approvals) canHoldPasskeyFunc() func(Member) bool {
 // Member with the caller's name that it finds in any group.
 func (ps Passkeys) Seats(who Actor, shown Credential) (holder Member, groups []string) {
 	own, byCertificate := ps.state.Approvals().recorded(who, shown.Serial, shown.Key)
-	stands, name := ps.state.Approvals().canHoldPasskeyFunc(), WhoOf(who)
+	stands, name := ps.state.Approvals().newPasskeyHolderTest(), WhoOf(who)
 	for _, g := range ps.state.Access().Groups() {
 		for _, m := range g.Members {
 			if m.Who == name && (!byCertificate || m == own) && (groups == nil || m == holder) && stands(m) {

@@ -13,8 +13,8 @@ import (
 // signs, and the web page that shows the request comes from a node. Each approval rule therefore says how many of its approvals may come
 // from passkeys (Approval.Passkeys). The rest must come from the approvers' own programs.
 
-// validPasskeys refuses a value of Approval.Passkeys that could never apply.
-func (a Approval) validPasskeys() error {
+// checkPasskeys refuses a value of Approval.Passkeys that could never apply.
+func (a Approval) checkPasskeys() error {
 	switch {
 	case a.Passkeys > a.Quorum:
 		return invalid("passkeys: %d approvals cannot come from passkeys, because the rule needs only %d", a.Passkeys, a.Quorum)
@@ -40,7 +40,7 @@ func (as Approvals) passkeysFor(a Approval, instead *Group) []*Passkey {
 	if a.Passkeys == 0 {
 		return nil
 	}
-	stands := as.canHoldPasskeyFunc()
+	stands := as.newPasskeyHolderTest()
 	return slices.DeleteFunc(as.state.Passkeys().All(), func(p *Passkey) bool {
 		seated := slices.ContainsFunc(p.Groups, func(name string) bool {
 			return slices.Contains(a.Groups, name) && slices.Contains(as.members(Approval{Groups: []string{name}}, instead), p.Holder)
@@ -73,9 +73,9 @@ func (as Approvals) isProviderUserWithPasskey(a Approval, who Actor) bool {
 	return who.Role() == RoleForeign && slices.ContainsFunc(as.passkeysFor(a, nil), theirs)
 }
 
-// countedByPasskey returns the people who have approved request r with a passkey, if their approval counts under rule a. The parameter
+// passkeyApprovers returns the people who have approved request r with a passkey, if their approval counts under rule a. The parameter
 // beside lists the people who have approved with their own program. They are skipped, so that no person counts twice.
-func (as Approvals) countedByPasskey(r *ChangeRequest, a Approval, beside []Who) (people []Who) {
+func (as Approvals) passkeyApprovers(r *ChangeRequest, a Approval, beside []Who) (people []Who) {
 	if !slices.ContainsFunc(r.Consents, func(c Consent) bool { return c.Passkey != nil }) {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (as Approvals) countedByPasskey(r *ChangeRequest, a Approval, beside []Who)
 		if c.Passkey == nil || len(people) == int(a.Passkeys) {
 			continue
 		}
-		p, who := as.state.Passkeys().withKey(c.Passkey.Key), WhoOf(c.By)
+		p, who := as.state.Passkeys().findByPublicKey(c.Passkey.Key), WhoOf(c.By)
 		another := !who.samePerson(WhoOf(r.By)) && !slices.ContainsFunc(slices.Concat(beside, people), who.samePerson)
 		if slices.Contains(passkeys, p) && p.Holder.Who == who && another && c.Passkey.Check(p.Address, challenge) == nil {
 			people = append(people, who)
@@ -93,8 +93,8 @@ func (as Approvals) countedByPasskey(r *ChangeRequest, a Approval, beside []Who)
 	return people
 }
 
-// DecidingPasskeys lists the passkeys with which an identity can decide a request.
-func (as Approvals) DecidingPasskeys(r *ChangeRequest, who Actor) (all []*Passkey) {
+// EligiblePasskeys lists the passkeys with which an identity can decide a request.
+func (as Approvals) EligiblePasskeys(r *ChangeRequest, who Actor) (all []*Passkey) {
 	name := WhoOf(who)
 	if name.samePerson(WhoOf(r.By)) || len(as.state.Passkeys().Of(name)) == 0 {
 		return nil
@@ -112,11 +112,11 @@ func (as Approvals) DecidingPasskeys(r *ChangeRequest, who Actor) (all []*Passke
 // checkAssertion verifies the passkey signature (the WebAuthn assertion) on an approval or rejection. The passkey must belong to the
 // caller, and must be allowed to decide request r.
 func (c DecideRequest) checkAssertion(x *execution, r *ChangeRequest) error {
-	p := x.state.Passkeys().withKey(c.Passkey.Key)
+	p := x.state.Passkeys().findByPublicKey(c.Passkey.Key)
 	switch {
 	case len(c.Signature.Key)+len(c.Signature.Value) > 0:
 		return invalid("a decision has either a signature or a passkey's assertion")
-	case !slices.Contains(x.state.Approvals().DecidingPasskeys(r, x.entry.Actor), p):
+	case !slices.Contains(x.state.Approvals().EligiblePasskeys(r, x.entry.Actor), p):
 		return refuse(CodeDenied, "this is not a passkey with which you can decide request %s; see conclave passkey list", r.ID())
 	}
 	if err := c.Passkey.Check(p.Address, warrant.Challenge(r.Hash(), c.Approve)); err != nil {
@@ -182,5 +182,5 @@ func (as Approvals) OutstandingApprovers(r *ChangeRequest, a Approval) []Who {
 // check validates a wallet's approvers. They must form a valid approval rule: the group's name must be well formed, and the number of
 // approvals from passkeys must be possible.
 func (a Approvers) check() error {
-	return cmp.Or(ValidPersonName(a.group()), Approval{Quorum: a.Count, Groups: []string{a.group()}, Passkeys: a.Passkeys}.validPasskeys())
+	return cmp.Or(ValidPersonName(a.group()), Approval{Quorum: a.Count, Groups: []string{a.group()}, Passkeys: a.Passkeys}.checkPasskeys())
 }

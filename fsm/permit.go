@@ -26,7 +26,7 @@ type Permission struct {
 // use. It knows nothing of leases, roles or which version is primary. Allowing an ordinary use allocates nothing.
 func (s *State) Permit(op Action, k *Key, v KeyVersion, reason string) Permission {
 	a := newAttempt(op, s.Classes().Record(k.Class), k, &v, reason)
-	if op == OpDerive && !s.Originates(op) {
+	if op == OpDerive && !s.NeedsActiveVersion(op) {
 		a.use = processes
 		a.note(agreementStopped, v.AgreementStopped && v.State == StateDeactivated)
 	}
@@ -94,7 +94,7 @@ const (
 type attempt struct {
 	op     Action
 	deed   *Deed
-	use    usage // that of the deed, except for a key agreement: see State.Originates
+	use    usage // that of the deed, except for a key agreement: see State.NeedsActiveVersion
 	reason string
 
 	facts             condition
@@ -128,7 +128,7 @@ func newAttempt(op Action, class *Class, k *Key, v *KeyVersion, reason string) a
 	a.note(paused, v.status().paused())
 	a.note(waitsInSuspendedKey, v.State == StatePreActive && k.suspension().Index != 0)
 	a.note(neverExportable, k.NeverExportable)
-	if v.State == StatePreActive && op == OpSignStatus && v.publishedAhead() && k.Issues == IssuesX509 && !k.stopped() {
+	if v.State == StatePreActive && op == OpSignStatus && v.isPendingSuccessor() && k.Issues == IssuesX509 && !k.stopped() {
 		a.state = StateActive // verifiers need its CRL before its first certificate
 	}
 	return a

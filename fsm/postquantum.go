@@ -39,7 +39,7 @@ func (h HybridKey) SignedBy(n RosterNode) bool {
 	return len(h.Key) == mlkemKeySize && len(h.Signature) <= maxNodeSignature && n.Verifies(HybridKeyMessage(n, h.Key), h.Signature)
 }
 
-func (n Node) validHybrid() error {
+func (n Node) checkHybridKey() error {
 	if len(n.Hybrid.Key)+len(n.Hybrid.Signature) > 0 && !n.Hybrid.SignedBy(n.RosterNode()) {
 		return invalid("the post-quantum key of node %s is malformed, or not signed with the node's identity key", n.ID)
 	}
@@ -62,18 +62,18 @@ func (c PublishHybridKey) apply(x *execution) error {
 		return refuse(CodeNotFound, "there is no node %q", clip(string(c.Node)))
 	}
 	n.Hybrid = c.Key
-	if err := cmp.Or(validSize("the node's post-quantum key", c.Key.Key, mlkemKeySize, mlkemKeySize), n.validHybrid()); err != nil {
+	if err := cmp.Or(validSize("the node's post-quantum key", c.Key.Key, mlkemKeySize, mlkemKeySize), n.checkHybridKey()); err != nil {
 		return err
 	}
 	x.state.nodes.Set(n.ID, &n)
 	return nil
 }
 
-// PostQuantum reports whether the master key resists an attacker who can compute discrete logarithms.
-func (m Master) PostQuantum() bool { return len(m.Backup) == HybridBackupKeySize }
+// IsPostQuantum reports whether the master key resists an attacker who can compute discrete logarithms.
+func (m Master) IsPostQuantum() bool { return len(m.Backup) == HybridBackupKeySize }
 
-// PostQuantum reports whether the deal distributes the shares of a post-quantum master key.
-func (d Deal) PostQuantum() bool { return Master{Backup: d.Backup}.PostQuantum() }
+// IsPostQuantum reports whether the deal distributes the shares of a post-quantum master key.
+func (d Deal) IsPostQuantum() bool { return Master{Backup: d.Backup}.IsPostQuantum() }
 
 // Hybrid reports whether every custodian of the next roster has published a post-quantum recipient (a public key to which their share can
 // be encrypted). A new master key is post-quantum if and only if they all have. Otherwise it is classical, so that a custodian with an
@@ -87,7 +87,7 @@ func (c Ceremony) Hybrid() bool {
 // changes the custodians keeps the current master key, so its shares are post-quantum exactly if that key is.
 func (c Ceremony) DealsPostQuantum(inForce Master) bool {
 	if c.Purpose == PurposeCustodians {
-		return inForce.PostQuantum()
+		return inForce.IsPostQuantum()
 	}
 	return c.Hybrid()
 }
@@ -101,7 +101,7 @@ func RecipientMessage(c CeremonyID, nonce []byte, who CustodianName, recipient s
 // checkRecipient verifies the post-quantum recipient that a custodian has sent. If the current master key is post-quantum, the custodian
 // must send a recipient. Otherwise the ceremony could replace that key with a classical master key.
 func (c CommitEntropy) checkRecipient(s *State, open Ceremony) error {
-	if m, _ := s.Master(); c.Recipient == "" && m.PostQuantum() {
+	if m, _ := s.Master(); c.Recipient == "" && m.IsPostQuantum() {
 		return refuse(CodeUnsupported, "the master key is post-quantum, and the program of custodian %s is too old for that: upgrade it",
 			clip(string(c.Custodian)))
 	} else if c.Recipient == "" {
@@ -129,7 +129,7 @@ func (s *State) knownRecipient(who Custodian) string {
 // ceremony is a change of custodians and the master key is post-quantum.
 func (c CommitEntropy) isFromNewCustodian(s *State) bool {
 	m, _ := s.Master()
-	return c.purpose(s) == PurposeCustodians && m.PostQuantum()
+	return c.purpose(s) == PurposeCustodians && m.IsPostQuantum()
 }
 
 func (c CommitEntropy) recordNewRecipient(x *execution) error {
@@ -177,8 +177,8 @@ func (c PublishDeal) addLateShares(x *execution, open Ceremony) error {
 	return nil
 }
 
-// validHashCommitments checks the commitments of a post-quantum deal: first a commitment to the secret, and then one for each share.
-func validHashCommitments(commitments [][]byte, r Roster) error {
+// checkHashCommitments checks the commitments of a post-quantum deal: first a commitment to the secret, and then one for each share.
+func checkHashCommitments(commitments [][]byte, r Roster) error {
 	if len(commitments) != 1+len(r.Custodians) {
 		return invalid("a post-quantum deal for %d custodians needs one commitment more, not %d", len(r.Custodians), len(commitments))
 	}
@@ -192,10 +192,10 @@ func validHashCommitments(commitments [][]byte, r Roster) error {
 // notePostQuantum fills in the fields that only a post-quantum master key has: since when the cluster has had such a key, and the
 // custodians' recipients. c is the ceremony that puts m in force, and before is the previous record of the master key, or nil.
 func (m *Master) notePostQuantum(c Ceremony, before *Master) {
-	if !m.PostQuantum() {
+	if !m.IsPostQuantum() {
 		return
 	}
-	if m.PostQuantumSince = m.Since; before != nil && before.PostQuantum() {
+	if m.PostQuantumSince = m.Since; before != nil && before.IsPostQuantum() {
 		m.PostQuantumSince = before.PostQuantumSince
 	}
 	for _, who := range c.Roster.Custodians {

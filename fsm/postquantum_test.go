@@ -89,7 +89,7 @@ func postQuantumCluster(t *testing.T) (*stage, fsm.Master) {
 		"to a share")
 	s.turnsDown(changed(dealOf(open, true), func(c *fsm.PublishDeal) { c.Deal.Shares = c.Deal.Shares[1:] }), fsm.CodeInvalid, "2 shares for 3")
 	s.must(dealOf(open, true))
-	if !s.ceremony(open.ID).Deal.PostQuantum() {
+	if !s.ceremony(open.ID).Deal.IsPostQuantum() {
 		t.Error("the deal is classical")
 	}
 	return s, s.acknowledged(open)
@@ -97,8 +97,8 @@ func postQuantumCluster(t *testing.T) (*stage, fsm.Master) {
 
 func TestARotationMakesTheMasterPostQuantum(t *testing.T) {
 	_, m := postQuantumCluster(t)
-	if !m.PostQuantum() || m.PostQuantumSince != m.Since || !slices.Equal(m.Recipients, []string{"age1pq1ada", "age1pq1bo", "age1pq1cy"}) {
-		t.Errorf("post-quantum %t since %s, for %q", m.PostQuantum(), m.PostQuantumSince, m.Recipients)
+	if !m.IsPostQuantum() || m.PostQuantumSince != m.Since || !slices.Equal(m.Recipients, []string{"age1pq1ada", "age1pq1bo", "age1pq1cy"}) {
+		t.Errorf("post-quantum %t since %s, for %q", m.IsPostQuantum(), m.PostQuantumSince, m.Recipients)
 	}
 }
 
@@ -107,7 +107,7 @@ func TestACustodianWithAnOlderProgramKeepsTheMasterClassical(t *testing.T) {
 	open := s.revealed("bo")
 	s.turnsDown(dealOf(open, true), fsm.CodeInvalid, "commitments")
 	s.must(dealOf(open, false))
-	if m := s.acknowledged(open); m.PostQuantum() || m.Recipients != nil || !m.PostQuantumSince.IsZero() {
+	if m := s.acknowledged(open); m.IsPostQuantum() || m.Recipients != nil || !m.PostQuantumSince.IsZero() {
 		t.Errorf("%+v", m)
 	}
 }

@@ -62,7 +62,7 @@ func (is Issuers) renewalParent(k *Key, now Time, mayMove bool) (Chain, error) {
 	if !certified {
 		return Chain{}, refuse(CodeState, "its parent %s has no certificate", parent.Name)
 	}
-	sameRoot := current.SameRoot(own)
+	sameRoot := current.HasSameRoot(own)
 	// In these cases no renewal of the parent can help: its chain will have the same expiry when this key's renewal is due. The chain is
 	// therefore judged as of that due date.
 	if parent.Renewal == nil || (!sameRoot && !mayMove) {
@@ -75,7 +75,7 @@ func (is Issuers) renewalParent(k *Key, now Time, mayMove bool) (Chain, error) {
 	// The parent has moved to a new root. Verifiers may need years to trust that root, so this CA stays under the old root for as long as
 	// one of the parent's older chains can certify it.
 	for _, former := range slices.Backward(is.Of(parent.Name).Chains) {
-		if former.SameRoot(own) && is.checkCanCertify(parent, former, until) == nil {
+		if former.HasSameRoot(own) && is.checkCanCertify(parent, former, until) == nil {
 			return former, nil
 		}
 	}
@@ -97,7 +97,7 @@ func (is Issuers) checkCanCertify(parent *Key, c Chain, until Time) error {
 		return refuse(p.Code, "its parent %s cannot sign: %s", parent.Name, p.Message)
 	case p.Approval:
 		return refuse(CodeDenied, "its parent %s needs approval for each signature", parent.Name)
-	case c.MayIssue(is.state) != nil || is.CompromisedAbove(c) != nil:
+	case c.CheckMayIssue(is.state) != nil || is.CompromisedAbove(c) != nil:
 		return refuse(CodeState, "the chain of its parent %s is revoked or compromised", parent.Name)
 	case !is.End(parent, c).After(until):
 		return refuse(CodeState, "its parent %s ends too soon, on %s, and must be renewed first",
@@ -170,9 +170,9 @@ func (c ExecuteDue) renew(x *execution, k Key) error {
 	return nil
 }
 
-// SameRoot reports whether two chains end in the same certificate.
-func (c Chain) SameRoot(other Chain) bool { return bytes.Equal(c.root(), other.root()) }
+// HasSameRoot reports whether two chains end in the same certificate.
+func (c Chain) HasSameRoot(other Chain) bool { return bytes.Equal(c.root(), other.root()) }
 
-// publishedAhead reports whether the version is a successor that has never been active. The schedule adds such a version early, so that its
-// public key is published before it signs.
-func (v *KeyVersion) publishedAhead() bool { return v.PublishFor != 0 && v.ActivatedAt.IsZero() }
+// isPendingSuccessor reports whether the version is a successor that has never been active. The schedule adds such a version early, so that
+// its public key is published before it signs.
+func (v *KeyVersion) isPendingSuccessor() bool { return v.PublishFor != 0 && v.ActivatedAt.IsZero() }

@@ -357,7 +357,7 @@ func TestWhichStandingOrdersAreRefused(t *testing.T) {
 	s.turnsDown(fsm.SetRenewal{Key: "k"}, fsm.CodeInvalid, "at most 30 years")
 	s.turnsDown(fsm.SetRenewal{Key: "k", Life: 35 * aDay}, fsm.CodeInvalid, "at least 36 days")
 	for owner, want := range map[fsm.Actor]fsm.Code{alice: fsm.CodeOK, fsm.ActorOf("demo", fsm.RoleForeign, "corp/bo"): fsm.CodeInvalid} {
-		if r := s.m.State().AdmitsRenewal(owner, fsm.ClassStandard, 100*aDay); r.Code != want {
+		if r := s.m.State().CheckNewCARenewal(owner, fsm.ClassStandard, 100*aDay); r.Code != want {
 			t.Errorf("%s: %+v", owner, r)
 		}
 	}

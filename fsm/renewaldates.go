@@ -32,7 +32,7 @@ func (r *Renewal) shortestPeriod(c *Class) time.Duration {
 	return max(c.renewalWait(), (r.Longest+RevocationMemory)/overlappingVersions)
 }
 
-func (r *Renewal) shortestService(c *Class) time.Duration { return 2 * r.shortestPeriod(c) }
+func (r *Renewal) shortestServicePeriod(c *Class) time.Duration { return 2 * r.shortestPeriod(c) }
 
 func (r *Renewal) safetyMargin(c *Class) time.Duration {
 	return min(longestRenewalMargin, max(r.servicePeriod(c), 0)/4)
@@ -88,8 +88,8 @@ func (s Schedule) NextRenewal(k *Key, now Time) (at Time, near bool) {
 	return at, !at.IsZero() && !at.After(now.Add(k.Renewal.safetyMargin(class)))
 }
 
-// renewalBlocked reports whether a key's automatic renewal is due soon (see NextRenewal), but cannot happen in the current state.
-func (s Schedule) renewalBlocked(k *Key, now Time) bool {
+// isRenewalBlocked reports whether a key's automatic renewal is due soon (see NextRenewal), but cannot happen in the current state.
+func (s Schedule) isRenewalBlocked(k *Key, now Time) bool {
 	if _, near := s.NextRenewal(k, now); !near {
 		return false
 	}

@@ -62,8 +62,8 @@ func (is Issuers) recordOf(c Chain) *Issued {
 	return nil
 }
 
-// CutShort reports whether the lifetime of a chain's first certificate was shortened to fit its parent's expiry.
-func (is Issuers) CutShort(c Chain) bool {
+// IsCappedByParent reports whether the lifetime of a chain's first certificate was shortened to fit its parent's expiry.
+func (is Issuers) IsCappedByParent(c Chain) bool {
 	own := is.recordOf(c)
 	if own == nil || len(c.Certificates) == 1 {
 		return false
@@ -148,9 +148,9 @@ func (c SetRenewal) apply(x *execution) error {
 	return nil
 }
 
-// AdmitsRenewal checks a standing order for a CA whose key does not exist yet, and so runs only the checks that need no key. In this way an
-// invalid order is refused before the new CA's name is used up.
-func (s *State) AdmitsRenewal(owner Actor, class string, life time.Duration) Result {
+// CheckNewCARenewal checks a standing order for a CA whose key does not exist yet, and so runs only the checks that need no key. In this
+// way an invalid order is refused before the new CA's name is used up.
+func (s *State) CheckNewCARenewal(owner Actor, class string, life time.Duration) Result {
 	order := Renewal{Owner: owner, Life: life}
 	if err := order.checkOrder(cmp.Or(s.Classes().Record(class), new(Class))); err != nil {
 		return refused(err, 0)
@@ -165,8 +165,8 @@ func (r *Renewal) checkOrder(c *Class) error {
 			"give the order with a certificate or an API token of this cluster")
 	case r.Life <= 0 || r.Life > MaxAuthorityLife:
 		return invalid("a CA certificate must last at most 30 years, not %s", r.Life)
-	case r.servicePeriod(c) < r.shortestService(c):
-		needed := r.Longest + r.shortestService(c) + c.renewalWait()
+	case r.servicePeriod(c) < r.shortestServicePeriod(c):
+		needed := r.Longest + r.shortestServicePeriod(c) + c.renewalWait()
 		return invalid("to renew itself, the CA needs a lifetime (--life) and an originator period of at least %d days, "+
 			"or templates with a shorter --max-life", (needed+day-1)/day)
 	}

@@ -2,14 +2,14 @@ package fsm
 
 import "strings"
 
-// Originates reports whether an action needs an active version, and so is refused after a deactivation.
-func (s *State) Originates(op Action) bool {
+// NeedsActiveVersion reports whether an action needs an active version, and so is refused after a deactivation.
+func (s *State) NeedsActiveVersion(op Action) bool {
 	return op.Deed().Protects() && (op != OpDerive || s.FeatureLevel() < agreementLevel)
 }
 
-// agreementEnded reports whether v is a deactivated version of an ECDH key. Below agreementLevel, a deactivated version can do no key
+// isDeactivatedECDH reports whether v is a deactivated version of an ECDH key. Below agreementLevel, a deactivated version can do no key
 // agreement, and raising the feature level must not make that possible again.
-func (k *Key) agreementEnded(v *KeyVersion) bool {
+func (k *Key) isDeactivatedECDH(v *KeyVersion) bool {
 	return v.underlying() == StateDeactivated && strings.HasPrefix(k.Algorithm, "ecdh-") && k.Kind().Allows(OpDerive)
 }
 

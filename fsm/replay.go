@@ -36,7 +36,7 @@ type Replayed struct {
 
 // MattersToRestore reports whether a restore needs the event, either to replay its command or to report that its change was lost.
 func (e Event) MattersToRestore() bool {
-	return len(e.Command) > 0 || e.BringsMaterial() || e.survivesNewEpoch() || e.evidence() != nil
+	return len(e.Command) > 0 || e.AddsIrreplaceableData() || e.survivesNewEpoch() || e.evidence() != nil
 }
 
 const (
@@ -119,7 +119,9 @@ func (l LostLog) level() (uint32, error) {
 // the events that the replay emitted.
 func (done *Replay) replayEntry(m *Machine, now Time, lost []Event, sparse bool) (events []Event) {
 	reproduced := map[effect]bool{}
-	missing := func(e Event) bool { return e.survivesNewEpoch() && !reproduced[e.effect()] && !m.work.accountsFor(e) }
+	missing := func(e Event) bool {
+		return e.survivesNewEpoch() && !reproduced[e.effect()] && !m.work.canOmitFromReport(e)
+	}
 	reported := make([]bool, len(lost))
 	for i, e := range lost {
 		c := e.commandToReplay()
@@ -148,7 +150,7 @@ func (done *Replay) replayEntry(m *Machine, now Time, lost []Event, sparse bool)
 			done.Lost = append(done.Lost, e)
 		case taken != (Taken{}) || e.survivesNewEpoch() || e.Action.Urgency() == Routine:
 			changed := slices.ContainsFunc(r.events, func(e Event) bool { return e.Action != "key.hold" })
-			judged := r.judge(taken, slices.ContainsFunc(lost, missing))
+			judged := r.correctOutcome(taken, slices.ContainsFunc(lost, missing))
 			done.Commands = append(done.Commands, Replayed{e, judged, changed && !judged.Applied})
 		}
 	}
@@ -174,9 +176,9 @@ func (e Event) commandToReplay() Command {
 	return nil
 }
 
-// judge corrects the outcome t that a command's replay method has reported, using what the restore has observed itself. The caller sets
-// differs if the replay failed to reproduce an event of the lost entry.
-func (r *restore) judge(t Taken, differs bool) Taken {
+// correctOutcome corrects the outcome t that a command's replay method has reported, using what the restore has observed itself. The caller
+// sets differs if the replay failed to reproduce an event of the lost entry.
+func (r *restore) correctOutcome(t Taken, differs bool) Taken {
 	switch {
 	case t.Why != "":
 	case len(r.reservations) > 0:
@@ -217,10 +219,10 @@ func (e Event) effect() effect {
 	return f
 }
 
-// accountsFor reports whether a lost event can be left out of the restore's report. That is so in four cases. The event is about a key or
-// version that was lost as a whole. It raised the feature level, and this state has reached that level. It enrolled a second factor, and
-// this state has the enrolment. Or it revoked a credential that does not work in this state anyway.
-func (s *State) accountsFor(e Event) bool {
+// canOmitFromReport reports whether a lost event can be left out of the restore's report. That is so in four cases. The event is about a
+// key or version that was lost as a whole. It raised the feature level, and this state has reached that level. It enrolled a second factor,
+// and this state has the enrolment. Or it revoked a credential that does not work in this state anyway.
+func (s *State) canOmitFromReport(e Event) bool {
 	if name, ofKey := cutKey(e.Subject); ofKey {
 		return s.KeyRecord(name).lacks(e.Version)
 	}
@@ -265,7 +267,7 @@ func (r *restore) repeatRevocations(lost []Event, sparse bool) {
 		r.note("no file shows what was revoked with this certificate, so its holder's passkeys are " +
 			"revoked: check their tokens (conclave token list)")
 		for _, p := range r.state.Passkeys().All() {
-			if e.heldBy(p.Holder.Who.Actor(r.state.cluster.ID)) {
+			if e.isAboutCertificateOf(p.Holder.Who.Actor(r.state.cluster.ID)) {
 				r.try(RevokePasskeys{Who: p.Holder.Who, ID: p.ID(), Reason: e.Reason})
 			}
 		}

@@ -113,7 +113,7 @@ func (f facts) ofSettings(s *fsm.State) {
 		f.guards(m.NoUpsert || m.Disabled, "", "no upsert", m.Folder)
 		f.permits(m.Option(fsm.MountExportable) == "true" && !m.Disabled, "", "makes exportable keys", m.Folder)
 	}
-	f.guards(s.UniqueNamesIn("kmip/db") != "", "", "unique names")
+	f.guards(s.FolderRequiringUniqueNames("kmip/db") != "", "", "unique names")
 	for _, is := range s.Issuers().All() {
 		for _, template := range is.Templates {
 			f.permits(true, is.Key, "issues", template.Names)

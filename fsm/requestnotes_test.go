@@ -33,7 +33,7 @@ func TestUsersTextIsNeverANote(t *testing.T) {
 			why += "; " + n.Text
 		}
 		cause, notes := fsm.ReadNotes(c.command, strings.TrimPrefix(why, "; "))
-		if fsm.Word(cause) != c.cause || !slices.Equal(notes, c.notes) {
+		if fsm.FormatValue(cause) != c.cause || !slices.Equal(notes, c.notes) {
 			t.Errorf("%s has the cause %q and the notes %v", why, cause, notes)
 		}
 	}
@@ -48,7 +48,7 @@ func FuzzReadNotesKeepsTheText(f *testing.F) {
 			for _, n := range notes {
 				whole = append(whole, "; ", n.Text)
 			}
-			if got := fsm.Word(whole); got != why && got != "; "+why {
+			if got := fsm.FormatValue(whole); got != why && got != "; "+why {
 				t.Errorf("%q became %q", why, got)
 			}
 		}

@@ -49,7 +49,7 @@ func urgent(c Command) bool {
 func (x *execution) admissibleRequest() error {
 	id := x.entry.RequestID
 	if id == "" {
-		if x.deed.Has(Reported) || x.alone || Repeatable(x.entry.Command) {
+		if x.deed.Has(Reported) || x.alone || IsRepeatable(x.entry.Command) {
 			return nil
 		}
 		return invalid("a client's request needs a request id")
@@ -78,7 +78,7 @@ func (x *execution) admissibleRequest() error {
 	case x.state.requests.of(x.entry.Actor) >= quota:
 		return refuse(CodeLimit, "%d requests from one identity within %s is the limit: wait, or spread them over identities; "+
 			"suspending, revoking, draining and sealing still work", quota, RequestHorizon)
-	case x.approvesWayOut():
+	case x.approvesFundProtection():
 		return nil
 	}
 	return roomForRequest(x.state.requests.ordinary.Len())

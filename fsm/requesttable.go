@@ -103,9 +103,9 @@ func (t packedRequests) scan(yield func(request) bool) {
 	t.tree.Scan(func(p *packedRequest) bool { return yield(p.unpack()) })
 }
 
-// ordinaryRequests returns the row of the table kinds that says how State.requests.ordinary is copied, written and restored. Snapshots hold
-// the requests in their unpacked form.
-func ordinaryRequests(number byte) kind {
+// newOrdinaryRequestsKind returns the row of the table kinds that says how State.requests.ordinary is copied, written and restored.
+// Snapshots hold the requests in their unpacked form.
+func newOrdinaryRequestsKind(number byte) kind {
 	return kind{
 		number: number,
 		row:    reflect.TypeFor[request](),

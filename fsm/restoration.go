@@ -175,7 +175,7 @@ func (s *restoration) finish() (*State, error) {
 	if err := s.index(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSnapshot, err)
 	}
-	s.state.sumNewRecords()
+	s.state.checksumNewRecords()
 	return s.state, s.coherent()
 }
 

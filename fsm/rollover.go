@@ -19,8 +19,8 @@ const (
 	recheckDelay = day
 )
 
-// Signs reports whether keys of an algorithm make signatures.
-func Signs(algorithm string) bool {
+// IsSigningAlgorithm reports whether keys of an algorithm make signatures.
+func IsSigningAlgorithm(algorithm string) bool {
 	family, _, _ := strings.Cut(algorithm, "-")
 	rsa := family == "rsa" && !strings.HasSuffix(algorithm, "-oaep")
 	return rsa || family == "ecdsa" || family == "ed25519" || strings.HasPrefix(algorithm, "ml-dsa-")
@@ -28,7 +28,7 @@ func Signs(algorithm string) bool {
 
 // RollsOver reports whether class c rotates the key by publishing each new version some time before that version signs. c may be nil.
 func (k *Key) RollsOver(c *Class) bool {
-	return c != nil && c.PublishBefore != 0 && k.Kind().PublishesAhead && Signs(k.Algorithm) && !k.NoRotation && !k.Name.Own()
+	return c != nil && c.PublishBefore != 0 && k.Kind().PublishesAhead && IsSigningAlgorithm(k.Algorithm) && !k.NoRotation && !k.Name.Own()
 }
 
 // getsSuccessors reports whether the schedule creates each new version of the key ahead of its use. That happens if the class rolls the key
@@ -91,7 +91,7 @@ func (x *execution) restartPublication(since Time, keys []KeyName) {
 		k, _ := x.state.Key(name)
 		for _, v := range k.Versions {
 			at := since.Add(v.PublishFor)
-			if planned := k.SwitchAt(v.Version); planned.IsZero() || !at.After(planned) {
+			if planned := k.StartsIssuingAt(v.Version); planned.IsZero() || !at.After(planned) {
 				continue
 			}
 			if v.waitsToIssue() {
@@ -121,9 +121,9 @@ func (x *execution) withheldSuccessors() []KeyName {
 	})
 }
 
-// issuedUntil returns a time by which all tokens and certificates of the replaced version v have expired. The time also covers those that
-// the version may have issued without a surviving record.
-func (s Schedule) issuedUntil(k *Key, v *KeyVersion) Time {
+// latestIssuedExpiry returns a time by which all tokens and certificates of the replaced version v have expired. The time also covers those
+// that the version may have issued without a surviving record.
+func (s Schedule) latestIssuedExpiry(k *Key, v *KeyVersion) Time {
 	replaced := k.lastWrite(v)
 	if k.Issues == IssuesJWT {
 		return replaced.Add(switchAllowance + MaxTokenLife)
@@ -167,18 +167,18 @@ func (k Key) unpublishVersion(x *execution, n Version) error {
 		if err := k.openBarrier(x); err != nil {
 			return err
 		}
-		order.changeUnderOwnAction(x, k)
+		order.applyScheduledChange(x, k)
 		k, _ = x.state.Key(k.Name)
 		v, _ = k.Version(n)
 	}
-	v.IssuedUntil = max(x.state.Schedule().issuedUntil(&k, &v), v.NotBefore)
+	v.IssuedUntil = max(x.state.Schedule().latestIssuedExpiry(&k, &v), v.NotBefore)
 	k.putVersion(x, v)
 	return nil
 }
 
-// changeUnderOwnAction applies a change that the schedule makes on behalf of a class. Its event names the action of the change itself, such
+// applyScheduledChange applies a change that the schedule makes on behalf of a class. Its event names the action of the change itself, such
 // as a deactivation, instead of the action of the scheduler's command.
-func (c ChangeKey) changeUnderOwnAction(x *execution, k Key) {
+func (c ChangeKey) applyScheduledChange(x *execution, k Key) {
 	due := x.deed
 	x.deed = c.Action.Deed()
 	c.change(x, k, []Version{c.Version})

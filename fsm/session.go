@@ -290,7 +290,7 @@ func (c OpenSession) actor(s *State) Actor {
 // spelled is a name as logins have it: a mail address has no capitals.
 func (a *ForeignAuthority) spelled(name string) string {
 	if a.Provider.IdentityClaim == "email" {
-		return LowerAddress(name)
+		return LowercaseMailAddress(name)
 	}
 	return name
 }
@@ -329,11 +329,11 @@ func (f Foreign) meant(a *ForeignAuthority, name string, same func(a, b string) 
 }
 
 func (c OpenSession) check(s *State) error {
-	if err := s.Foreign().validLoginName(c.Name); err != nil {
+	if err := s.Foreign().checkLoginName(c.Name); err != nil {
 		return invalid("the provider calls you %q, which is not a valid name: %s", clip(c.Name), err)
 	}
 	for _, group := range c.Session.Groups {
-		if err := s.Foreign().ValidGroupName(group); err != nil {
+		if err := s.Foreign().CheckGroupName(group); err != nil {
 			return invalid("the group %q does not have a valid name: %s", clip(group), err)
 		}
 	}

@@ -24,8 +24,8 @@ const (
 	markWatched
 	// markUndecided marks a key with a version that is kept from destruction because a call showed that it is still needed.
 	markUndecided
-	// markState is the base of the marks for key states. A key has the mark markState+s for each state s that Key.ListedAs yields, except
-	// StateActive.
+	// markState is the base of the marks for key states. A key has the mark markState+s for each state s that Key.SearchableStates yields,
+	// except StateActive.
 	markState
 )
 
@@ -33,10 +33,10 @@ const (
 // back.
 const endedMarkRetention = 35 * 24 * time.Hour
 
-// ListedAs yields the states under which a search by state finds the key, possibly with duplicates. It always yields the state of the
-// primary version. It yields the state of another version if that version is in use or will be, is compromised, or is about to be
+// SearchableStates yields the states under which a search by state finds the key, possibly with duplicates. It always yields the state of
+// the primary version. It yields the state of another version if that version is in use or will be, is compromised, or is about to be
 // destroyed, which loses all that it encrypted.
-func (k *Key) ListedAs(yield func(KeyState) bool) {
+func (k *Key) SearchableStates(yield func(KeyState) bool) {
 	for i := range k.Versions {
 		v := &k.Versions[i]
 		counts := v.State <= StateActive || v.State == StateCompromised || v.State == StateDestroyScheduled || v.State == StateDestroying
@@ -58,7 +58,7 @@ func (k *Key) updateMarks(s *State, by int) {
 			s.marks.Set(e)
 		}
 	}
-	for state := range k.ListedAs {
+	for state := range k.SearchableStates {
 		if state != StateActive {
 			note(markState+DueKind(state), 0)
 		}
@@ -69,19 +69,19 @@ func (k *Key) updateMarks(s *State, by int) {
 	if k.heldByName() {
 		note(markHeld, 0)
 	}
-	if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.Kept != nil && v.Kept.Cause.ByCall() }) {
+	if slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.Kept != nil && v.Kept.Cause.IsClientCall() }) {
 		note(markUndecided, 0)
 	}
 	if len(k.Versions) >= manyVersions || slices.ContainsFunc(k.pastLosses(new(Class)), func(l Loss) bool { return l.Lapsed(k) }) {
 		note(markWatched, 0)
 	}
-	if at := k.lastEnded(); !at.IsZero() {
+	if at := k.lastLossOrCompromise(); !at.IsZero() {
 		note(markEnded, at)
 	}
 }
 
-// lastEnded returns an upper bound for the last time at which a version of the key was compromised or lost a use (see Loss).
-func (k *Key) lastEnded() (at Time) {
+// lastLossOrCompromise returns an upper bound for the last time at which a version of the key was compromised or lost a use (see Loss).
+func (k *Key) lastLossOrCompromise() (at Time) {
 	for i := range k.Versions {
 		at = max(at, k.Versions[i].CompromisedAt)
 	}
@@ -107,15 +107,15 @@ type indexRange struct {
 // minTime and maxTime are the bounds of an indexRange that has no limit in time.
 const minTime, maxTime = Time(math.MinInt64), Time(math.MaxInt64)
 
-func (s *State) markRange(kind DueKind, from, to Time) indexRange {
+func (s *State) rangeOfMarks(kind DueKind, from, to Time) indexRange {
 	return indexRange{s.marks, dueEntry{kind: kind, at: from}, to}
 }
 
-// ShortlistStates selects the keys for which Key.ListedAs yields one of the given states.
+// ShortlistStates selects the keys for which Key.SearchableStates yields one of the given states.
 func (s *State) ShortlistStates(states ...KeyState) (list Shortlist) {
 	if !slices.Contains(states, StateActive) {
 		for _, state := range states {
-			list.ranges = append(list.ranges, s.markRange(markState+DueKind(state), 0, 0))
+			list.ranges = append(list.ranges, s.rangeOfMarks(markState+DueKind(state), 0, 0))
 		}
 	}
 	return list
@@ -123,13 +123,13 @@ func (s *State) ShortlistStates(states ...KeyState) (list Shortlist) {
 
 // ShortlistObjects selects the KMIP objects.
 func (s *State) ShortlistObjects() Shortlist {
-	return Shortlist{[]indexRange{s.markRange(markObject, minTime, maxTime)}}
+	return Shortlist{[]indexRange{s.rangeOfMarks(markObject, minTime, maxTime)}}
 }
 
 // ShortlistUndecided selects the keys with a version that is kept because of a call, and may be waiting for a person's decision: see
 // Schedule.UndecidedEvidence.
 func (s *State) ShortlistUndecided() Shortlist {
-	return Shortlist{[]indexRange{s.markRange(markUndecided, 0, 0)}}
+	return Shortlist{[]indexRange{s.rangeOfMarks(markUndecided, 0, 0)}}
 }
 
 // ShortlistEnded selects the keys with a version that was compromised or lost a use (see Loss) at or after the time since.
@@ -137,7 +137,7 @@ func (s *State) ShortlistEnded(since Time) Shortlist {
 	if since < s.now.Add(-endedMarkRetention) {
 		return Shortlist{}
 	}
-	return Shortlist{[]indexRange{s.markRange(markEnded, since, maxTime)}}
+	return Shortlist{[]indexRange{s.rangeOfMarks(markEnded, since, maxTime)}}
 }
 
 // ShortlistLosses selects the keys that may need a warning. These are the keys with a Loss less than d before or after now (Loss.Within),
@@ -145,7 +145,7 @@ func (s *State) ShortlistEnded(since Time) Shortlist {
 func (s *State) ShortlistLosses(now Time, d time.Duration) Shortlist {
 	list := s.ShortlistEnded(now.Add(-d))
 	if list.ranges != nil {
-		list.ranges = append(list.ranges, s.markRange(markObject, 1, now.Add(d)), s.markRange(markWatched, 0, 0))
+		list.ranges = append(list.ranges, s.rangeOfMarks(markObject, 1, now.Add(d)), s.rangeOfMarks(markWatched, 0, 0))
 		list.ranges = append(list.ranges, s.scheduledRanges(now.Add(d), DueDeactivate, DueProcessingEnd, DueRetire, DueDestroy)...)
 	}
 	return list
@@ -153,7 +153,7 @@ func (s *State) ShortlistLosses(now Time, d time.Duration) Shortlist {
 
 // ShortlistDue selects the keys that have something planned between now and until, according to their Calendar or their Fates.
 func (s *State) ShortlistDue(until Time) Shortlist {
-	unscheduled := s.markRange(markHeld, 0, 0)
+	unscheduled := s.rangeOfMarks(markHeld, 0, 0)
 	return Shortlist{append(s.scheduledRanges(until, DueRotate, DueRenew, DueDeactivate, DueProcessingEnd, DueRetire, DueDestroy),
 		unscheduled)}
 }

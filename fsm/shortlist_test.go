@@ -43,7 +43,7 @@ func checkShortlists(s *fsm.State) (err error) {
 	check("objects", s.ShortlistObjects(), few, func(k *fsm.Key) bool { return k.Object != nil })
 	for state := fsm.StatePreActive; state <= fsm.StateDestroyedCompromised; state++ {
 		check(state.String(), s.ShortlistStates(state), few && state != fsm.StateActive, func(k *fsm.Key) bool {
-			return slices.Contains(slices.Collect(k.ListedAs), state)
+			return slices.Contains(slices.Collect(k.SearchableStates), state)
 		})
 	}
 	for _, d := range []time.Duration{aDay, 30 * aDay, 400 * aDay} {

@@ -121,7 +121,7 @@ func (c SignOff) demandApprovals(x *execution, k *Key) error {
 	}
 	x.asked = true
 	return x.need("the grant of sign-off was made without this approval; to give it once, remove the grant and make it again",
-		x.state.Approvals().NotGivenForGrant(g, k)...)
+		x.state.Approvals().UnmetSignOffRules(g, k)...)
 }
 
 // WithdrawSignOff withdraws the sign-off of one version, or of every version if Version is 0. It needs no approval, because its only effect

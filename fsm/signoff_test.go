@@ -236,7 +236,7 @@ func TestWhichCommandsWaitForTheLatestUses(t *testing.T) {
 	check := func(want bool, commands ...fsm.Command) {
 		t.Helper()
 		for _, c := range commands {
-			if waits := s.m.State().DependsOnUses(c) != nil; waits != want {
+			if waits := s.m.State().KeyWhoseUsesAffect(c) != nil; waits != want {
 				t.Errorf("%+v waits: %t", c, waits)
 			}
 		}

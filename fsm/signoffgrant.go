@@ -38,9 +38,9 @@ func (s *State) classesIn(scope Scope) []string {
 	return slices.Sorted(maps.Keys(found))
 }
 
-// demandForSignOff protects a grant that gives the right to sign off. It requires the second factor and the approvals that are needed to
-// destroy the keys in the grant's scope, and returns those approval rules. For any other grant it requires nothing.
-func (g *Grant) demandForSignOff(x *execution, why string) ([]Approval, error) {
+// requireSignOffApprovals protects a grant that gives the right to sign off. It requires the second factor and the approvals that are
+// needed to destroy the keys in the grant's scope, and returns those approval rules. For any other grant it requires nothing.
+func (g *Grant) requireSignOffApprovals(x *execution, why string) ([]Approval, error) {
 	if !g.givesSignOff() {
 		return nil, nil
 	}
@@ -59,27 +59,28 @@ func (g *Grant) demandForSignOff(x *execution, why string) ([]Approval, error) {
 	return merged.Rules, x.need(why, merged.Rules...)
 }
 
-// demandForCredential requires the approvals for a command that lets someone act under a name, such as issuing a certificate. The function
-// reaches reports whether the command lets them act as a given identity, or as a given group of an external CA or identity provider.
+// requireCredentialApprovals requires the approvals for a command that lets someone act under a name, such as issuing a certificate. The
+// function reaches reports whether the command lets them act as a given identity, or as a given group of an external CA or identity
+// provider.
 //
 // Acting as someone who has a grant of sign-off gives the same power as getting that grant, so it needs the same approvals. Deny rules and
 // conditions that limit the grant are ignored, because they can stop applying without the consent of those approvers.
-func (x *execution) demandForCredential(isNew bool, reaches func(Who) bool) error {
+func (x *execution) requireCredentialApprovals(isNew bool, reaches func(Who) bool) error {
 	if err := x.demandIf(isNew, approveGrant); err != nil || !isNew || x.state.FeatureLevel() < KeptLevel {
 		return err
 	}
 	access := x.state.Access()
-	for _, g := range access.naming(func(g *Grant) bool { return g.givesSignOff() && access.heldBy(g, reaches) }) {
-		if _, err := g.demandForSignOff(x, whyActsAsHolder); err != nil {
+	for _, g := range access.naming(func(g *Grant) bool { return g.givesSignOff() && access.hasMatchingHolder(g, reaches) }) {
+		if _, err := g.requireSignOffApprovals(x, whyActsAsHolder); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// signOffGivenBy returns the grants of sign-off that a command gives to someone. If the command adds members to a group that has such a
+// signOffGrantsIn returns the grants of sign-off that a command gives to someone. If the command adds members to a group that has such a
 // grant, the result has a copy of the grant for each new member, in that member's name.
-func (a Access) signOffGivenBy(command Command) (given []Grant) {
+func (a Access) signOffGrantsIn(command Command) (given []Grant) {
 	switch c := command.(type) {
 	case ChangeGrants:
 		given = slices.DeleteFunc(slices.Clone(c.Add), func(g Grant) bool { return !g.givesSignOff() })
@@ -98,10 +99,10 @@ func (a Access) signOffGivenBy(command Command) (given []Grant) {
 // NewSignOffHolders returns, in sorted order, everyone who gets the right to sign off from a command. A group that is defined in the
 // cluster is replaced by its members.
 func (a Access) NewSignOffHolders(command Command) (holders []Who) {
-	for _, g := range a.signOffGivenBy(command) {
-		a.heldBy(&g, func(w Who) bool {
+	for _, g := range a.signOffGrantsIn(command) {
+		a.hasMatchingHolder(&g, func(w Who) bool {
 			holders = append(holders, w)
-			return false // report no match, so that heldBy visits every member
+			return false // report no match, so that isAboutCertificateOf visits every member
 		})
 	}
 	slices.Sort(holders)
@@ -127,7 +128,7 @@ func (s *State) ValidCredentials(of []Who, at Time) map[Who][]*Certificate {
 // off.
 func (x *execution) givesSignOffToNewCredential(r *ChangeRequest) bool {
 	access := x.state.Access()
-	given := access.signOffGivenBy(x.entry.Command)
+	given := access.signOffGrantsIn(x.entry.Command)
 	if len(given) == 0 || x.state.FeatureLevel() < KeptLevel {
 		return false
 	}
@@ -143,12 +144,12 @@ func (x *execution) givesSignOffToNewCredential(r *ChangeRequest) bool {
 		authority := x.state.Foreign().Authority(w.Authority())
 		return issuedTo[w] || (authority != nil && authority.Since > r.Index)
 	}
-	return slices.ContainsFunc(given, func(g Grant) bool { return access.heldBy(&g, isNew) })
+	return slices.ContainsFunc(given, func(g Grant) bool { return access.hasMatchingHolder(&g, isNew) })
 }
 
-// heldBy reports whether matches returns true for any holder of a grant. If the grant names a group that is defined in the cluster, the
-// holders are the group's members. Otherwise the holder is the name in the grant.
-func (a Access) heldBy(g *Grant, matches func(Who) bool) bool {
+// hasMatchingHolder reports whether matches returns true for any holder of a grant. If the grant names a group that is defined in the
+// cluster, the holders are the group's members. Otherwise the holder is the name in the grant.
+func (a Access) hasMatchingHolder(g *Grant, matches func(Who) bool) bool {
 	if !g.Who.IsGroup() || g.Who.Authority() != "" {
 		return matches(g.Who)
 	}
@@ -156,10 +157,10 @@ func (a Access) heldBy(g *Grant, matches func(Who) bool) bool {
 	return group != nil && slices.ContainsFunc(group.Members, func(m Member) bool { return matches(m.Who) })
 }
 
-// demandForMoveUnderSignOff requires the approvals to destroy a key when the key moves into a class on which someone has a grant of
+// requireClassMoveApprovals requires the approvals to destroy a key when the key moves into a class on which someone has a grant of
 // sign-off. The approvers of that grant did not agree to it for this key. Moving the key back would not undo a sign-off that was made in
 // the meantime.
-func (x *execution) demandForMoveUnderSignOff(was, is Class) error {
+func (x *execution) requireClassMoveApprovals(was, is Class) error {
 	grants := x.state.Access().naming(func(g *Grant) bool { return g.givesSignOff() && g.Scope == ScopeOfClass(is.Name) })
 	if len(grants) == 0 || x.state.FeatureLevel() < KeptLevel {
 		return nil
@@ -174,9 +175,9 @@ func (x *execution) demandForMoveUnderSignOff(was, is Class) error {
 	return x.need("", rules...)
 }
 
-// NotGivenForGrant returns the approval rules that a sign-off of key k must still meet under grant g. These are the rules for destroying k,
-// without those that were already met when the grant was made.
-func (as Approvals) NotGivenForGrant(g *Grant, k *Key) []Approval {
+// UnmetSignOffRules returns the approval rules that a sign-off of key k must still meet under grant g. These are the rules for destroying
+// k, without those that were already met when the grant was made.
+func (as Approvals) UnmetSignOffRules(g *Grant, k *Key) []Approval {
 	return slices.DeleteFunc(as.For(ActionDestroy.Deed(), as.state.Classes().Record(k.Class)), func(rule Approval) bool {
 		return slices.ContainsFunc(g.Approved, func(given Approval) bool { return !given.lower(rule) })
 	})

@@ -32,17 +32,17 @@ func (s Schedule) skipReason(k *Key, v *KeyVersion) Skipped {
 	if kept := s.Kept(k, v); kept != nil {
 		return Skipped{v.Version, kept.Cause, kept.At}
 	}
-	if at := s.UnmovedWrite(k, v); !at.IsZero() {
+	if at := s.WriteMissedByRewrapAt(k, v); !at.IsZero() {
 		return Skipped{v.Version, BecauseWritten, at}
 	}
 	return Skipped{}
 }
 
-// FirstHeld tells the proposer of a sign-off where its range must stop. It returns the first version in the range whose destruction is on
-// hold, but which is not a kept version. Apply skips kept versions but would sign this version off, and that would end the hold.
+// FirstHeldVersion tells the proposer of a sign-off where its range must stop. It returns the first version in the range whose destruction
+// is on hold, but which is not a kept version. Apply skips kept versions but would sign this version off, and that would end the hold.
 //
-// Below KeptLevel a sign-off never ends a hold, so FirstHeld finds nothing.
-func (s Schedule) FirstHeld(k *Key, below Version) (first Skipped, found bool) {
+// Below KeptLevel a sign-off never ends a hold, so FirstHeldVersion finds nothing.
+func (s Schedule) FirstHeldVersion(k *Key, below Version) (first Skipped, found bool) {
 	for i := range k.Versions {
 		v := &k.Versions[i]
 		if v.Version < below && v.Held != nil && s.state.keepsVersions() && s.Kept(k, v) == nil && !v.SignedOff() {

@@ -41,7 +41,7 @@ func (k *Key) whyNotRotated() string {
 		return "its next version needs a certificate; use ca create --auto-renew for an intermediate CA"
 	case HasAddress(k.Algorithm):
 		return "its address may hold funds, so it keeps its key pair"
-	case kind.PublishesAhead && Signs(k.Algorithm):
+	case kind.PublishesAhead && IsSigningAlgorithm(k.Algorithm):
 		return "others hold its public key; if they fetch the whole key set, use a class with --publish-before"
 	case Renews(k.Algorithm):
 		return "others hold its secret; if they get each new one, use key update --rotate-every"

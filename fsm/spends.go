@@ -106,7 +106,7 @@ func (w windowIndex) count(wallet KeyName, what string) int64 {
 	return w.total(walletRecordID(wallet, what)).Int64()
 }
 
-func endID(at Time, id string) string { return fmt.Sprintf("%016x%s", int64(at), id) }
+func expiryIndexKey(at Time, id string) string { return fmt.Sprintf("%016x%s", int64(at), id) }
 
 // slideWindows removes the records that have become too old for their wallet's window. It runs for every log entry, using the log's time,
 // as the expiry of request ids does. The records of an idle wallet are thus removed too, and take no memory.
@@ -194,14 +194,14 @@ func (p *spend) link(s *State, w *Wallet) {
 	for _, c := range p.Consumes {
 		s.windows.consumed.Set(walletRecordID(p.Wallet, c), p)
 	}
-	s.windows.ends.Set(endID(p.end(w), p.id()), expiring{p.end(w), p})
+	s.windows.ends.Set(expiryIndexKey(p.end(w), p.id()), expiring{p.end(w), p})
 }
 
 func (p *spend) unlink(s *State, w *Wallet) {
 	for _, c := range p.Consumes {
 		s.windows.consumed.Delete(walletRecordID(p.Wallet, c))
 	}
-	s.windows.ends.Delete(endID(p.end(w), p.id()))
+	s.windows.ends.Delete(expiryIndexKey(p.end(w), p.id()))
 }
 
 // addToTotals adds the spend's amounts to the wallet's running totals if by is 1, and subtracts them if by is -1.
@@ -282,7 +282,7 @@ func (s *State) replaceWalletRules(was, next *Wallet) {
 	}
 	heirs, totals := map[*Limit]string{}, map[string]*big.Int{}
 	for _, before := range recordsOfWallet(s.spends, next.Key) {
-		p := before.underRules(next.rulesForChain(before.ChainID), was.rulesForChain(before.ChainID), heirs)
+		p := before.recountedUnderRules(next.rulesForChain(before.ChainID), was.rulesForChain(before.ChainID), heirs)
 		if p != before || !samePeriod {
 			before.unlink(s, was)
 			s.spends.Set(p.id(), p)
@@ -325,12 +325,12 @@ func (f Family) sameGroups(a, b ChainRules) bool {
 		slices.EqualFunc(a.Limits, b.Limits, func(a, b Limit) bool { return a.Asset == b.Asset && slices.Equal(a.To, b.To) && a.sameParts(&b) })
 }
 
-// underRules returns the spend as it must be counted after a chain's rules have changed from was to chain.
+// recountedUnderRules returns the spend as it must be counted after a chain's rules have changed from was to chain.
 //
 // A limit can cover several destinations. If the new rules drop the destination of a past payment, the payment is charged to a remaining
 // destination of its old limit. Otherwise, removing an address from a list would free the amount that was paid to it. heirs caches the
 // results of ChainRules.remainingDestination.
-func (p *spend) underRules(chain, was chainView, heirs map[*Limit]string) *spend {
+func (p *spend) recountedUnderRules(chain, was chainView, heirs map[*Limit]string) *spend {
 	if chain.ChainRules == nil || was.ChainRules == nil {
 		return p
 	}

@@ -121,9 +121,9 @@ func init() { // not in the declaration: reading an object leads back to the lis
 		table(6, func(s *State) *sorted[string, *Class] { return &s.classes }, func(c *Class) string { return c.Name }, (*restoration).restoreClass),
 		keyTable,
 		tombstoneTable,
-		useRecords(useKind),
+		newUseRecordsKind(useKind),
 		table(9, func(s *State) *sorted[uint64, *PendingBarrier] { return &s.barriers }, func(b *PendingBarrier) uint64 { return b.Index }, nil),
-		ordinaryRequests(ordinaryRequestKind),
+		newOrdinaryRequestsKind(ordinaryRequestKind),
 		table(11, func(s *State) *sorted[requestKey, *request] { return &s.requests.urgent }, func(r *request) requestKey { return r.Key }, (*restoration).restoreRequest),
 		table(13, func(s *State) *sorted[Actor, *Identity] { return &s.identities }, func(i *Identity) Actor { return i.ID }, nil),
 		table(14, func(s *State) *sorted[string, *ForeignAuthority] { return &s.foreign }, func(a *ForeignAuthority) string { return a.Name }, nil),
@@ -151,7 +151,7 @@ func init() { // not in the declaration: reading an object leads back to the lis
 			func(f *uniqueFolder) string { return f.Folder }, nil),
 		table(80, func(s *State) *sorted[string, *CredentialUse] { return &s.credentialUses },
 			func(u *CredentialUse) string { return u.ID }, nil),
-		table(64, func(s *State) *sorted[string, *Misuse] { return &s.misuses }, (*Misuse).Slot, nil),
+		table(64, func(s *State) *sorted[string, *Misuse] { return &s.misuses }, (*Misuse).TableKey, nil),
 		table(65, func(s *State) *sorted[KeyName, *decoy] { return &s.decoys }, func(d *decoy) KeyName { return d.Key }, nil),
 	}
 	numbers := map[byte]bool{}
@@ -181,7 +181,7 @@ func newState() *State {
 
 // copy costs the same however much the state holds.
 func (s *State) copy() *State {
-	s.sumNewRecords()
+	s.checksumNewRecords()
 	c := &State{
 		applied: s.applied, now: s.now, cluster: s.cluster, lastBarrier: s.lastBarrier, restriction: s.restriction, leftAvailable: s.leftAvailable, drained: s.drained, wrapped: s.wrapped, tree: s.tree,
 		heldDestructions: s.heldDestructions, silence: s.silence,

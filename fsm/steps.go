@@ -59,11 +59,11 @@ func (s Schedule) step(k *Key, class *Class, kind DueKind, n Version, at Time) K
 		}
 		// A JWT issuer need not wait for its tokens to expire, because a deactivated version stays in the JWKS for MaxTokenLife.
 		if k.Issues != IssuesJWT {
-			notBefore(WaitExpiry, s.issuedUntil(k, v))
+			notBefore(WaitExpiry, s.latestIssuedExpiry(k, v))
 		}
 	case kind == DueRetire:
 		use, _ := s.state.Ledger().Record(k.ID).Version(n)
-		notBefore(WaitDate, max(s.finishIn(class, k, v).At, v.IssuedUntil, s.state.ledger.PeriodsSince).Add(class.AutoDestroy))
+		notBefore(WaitDate, max(s.finishUnderClass(class, k, v).At, v.IssuedUntil, s.state.ledger.PeriodsSince).Add(class.AutoDestroy))
 		notBefore(WaitIdle, max(use.LastUsed, use.LastAsked, s.state.usesRecordedSince(class)).Add(class.ProtectInUse))
 	default:
 		return step
@@ -134,7 +134,7 @@ func (s Schedule) Steps(k *Key, now Time) []KeyStep {
 			step = KeyStep{Kind: e.kind, Version: e.version, WaitsFor: WaitRotation}
 		}
 		step.Stuck = !step.Until.IsZero() && now.After(step.Until.Add(StuckAfter))
-		if e.kind == DueRenew && s.renewalBlocked(k, now) {
+		if e.kind == DueRenew && s.isRenewalBlocked(k, now) {
 			step = KeyStep{Kind: e.kind, Version: e.version, WaitsFor: WaitCertificate, Stuck: true}
 		}
 		all = append(all, step)
@@ -143,7 +143,7 @@ func (s Schedule) Steps(k *Key, now Time) []KeyStep {
 		switch v := &k.Versions[i]; {
 		case s.AwaitsOfficer(k, v):
 			all = append(all, KeyStep{Kind: DueDestroy, Version: v.Version, WaitsFor: WaitOfficer, Stuck: true})
-		case v.Version < k.Primary && k.isRetiredByClass(class, v) && s.finishIn(class, k, v).By == "":
+		case v.Version < k.Primary && k.isRetiredByClass(class, v) && s.finishUnderClass(class, k, v).By == "":
 			all = append(all, KeyStep{Kind: DueRetire, Version: v.Version, WaitsFor: WaitSignOff})
 		}
 	}

@@ -72,8 +72,8 @@ type versionTraits struct {
 // have to unpack them all.
 const maxPackedVersions = 16
 
-// storeKey converts a key to its stored form, packed if possible. It takes ownership of k, which the caller must not modify afterwards.
-func storeKey(k *Key) *storedKey {
+// newStoredKey converts a key to its stored form, packed if possible. It takes ownership of k, which the caller must not modify afterwards.
+func newStoredKey(k *Key) *storedKey {
 	if p := packKey(*k); p != nil {
 		return p
 	}

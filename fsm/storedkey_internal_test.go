@@ -30,7 +30,7 @@ func usualKey(versions int) *Key {
 func TestAStoredKeyKeepsEveryField(t *testing.T) {
 	var room Key // used again and again, as in a scan
 	same := func(k *Key) bool {
-		p := storeKey(k)
+		p := newStoredKey(k)
 		return reflect.DeepEqual(p.record(), k) && reflect.DeepEqual(p.unpack(&room), k)
 	}
 	fields := func(k *Key) (all []reflect.Value) {
@@ -49,7 +49,7 @@ func TestAStoredKeyKeepsEveryField(t *testing.T) {
 		for _, change := range changes {
 			k := usualKey(2)
 			if change(fields(k)[i]); !same(k) {
-				t.Errorf("got %+v, want %+v", storeKey(k).record(), k)
+				t.Errorf("got %+v, want %+v", newStoredKey(k).record(), k)
 			}
 		}
 	}
@@ -60,7 +60,7 @@ func TestAStoredKeyKeepsEveryField(t *testing.T) {
 			changes[rapid.IntRange(0, 1).Draw(t, "change")](all[i])
 		}
 		if !same(k) {
-			t.Fatalf("got %+v, want %+v", storeKey(k).record(), k)
+			t.Fatalf("got %+v, want %+v", newStoredKey(k).record(), k)
 		}
 	})
 }
@@ -97,7 +97,7 @@ func TestNothingKeepsTheBlobOfADestroyedVersion(t *testing.T) {
 	blob := weak.Make(&v.Blob[0])
 	v.State, v.Blob, v.MAC, v.Destruction = StateDestroying, nil, nil, &Destruction{}
 	s.setKey(next)
-	s.sumNewRecords() // as after each entry
+	s.checksumNewRecords() // as after each entry
 	if runtime.GC(); blob.Value() != nil {
 		t.Error("the blob is still in memory")
 	}

@@ -76,7 +76,7 @@ func appendTerms(all []Term, name string, v reflect.Value) []Term {
 	for i := range v.NumField() {
 		field, inner := v.Type().Field(i), name
 		if !field.Anonymous || field.Type.Kind() != reflect.Struct {
-			inner = strings.TrimPrefix(name+"."+fieldWord(field), ".")
+			inner = strings.TrimPrefix(name+"."+snakeCaseName(field), ".")
 		}
 		all = appendTerms(all, inner, typedField(v, i))
 	}
@@ -102,29 +102,29 @@ func singleTermValue(v reflect.Value) (Value, bool) {
 
 var wordBegins = regexp.MustCompile(`([a-z])([A-Z])`)
 
-func fieldWord(f reflect.StructField) string {
+func snakeCaseName(f reflect.StructField) string {
 	return strings.ToLower(wordBegins.ReplaceAllString(f.Name, "${1}_${2}"))
 }
 
 // Words formats each term of a command as "name: value". The API returns these lines, so their text must not change.
 func Words(c Command) (all []string) {
 	for _, t := range TermsOf(c) {
-		all = append(all, t.Name+": "+Word(t.Value))
+		all = append(all, t.Name+": "+FormatValue(t.Value))
 	}
 	return all
 }
 
-// Word formats one value as text, in the form that it has in the lines of Words.
-func Word(value Value) string {
+// FormatValue formats one value as text, in the form that it has in the lines of Words.
+func FormatValue(value Value) string {
 	switch v := value.(type) {
 	case Phrase:
 		var text strings.Builder
 		for _, part := range v {
-			text.WriteString(Word(part))
+			text.WriteString(FormatValue(part))
 		}
 		return text.String()
 	case Quotation:
-		return strconv.Quote(Word(v.Of))
+		return strconv.Quote(FormatValue(v.Of))
 	case Lifetime:
 		return time.Duration(v).String() + " after it is issued"
 	case Label:
@@ -144,8 +144,8 @@ func Word(value Value) string {
 	return fmt.Sprint(value)
 }
 
-// Separated puts a separator between values.
-func Separated[T Value](values []T, separator string) (p Phrase) {
+// JoinValues puts a separator between values.
+func JoinValues[T Value](values []T, separator string) (p Phrase) {
 	for _, v := range values {
 		p = append(p, separator, v)
 	}

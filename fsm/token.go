@@ -119,7 +119,7 @@ func (c RenewToken) apply(x *execution) error {
 			"create another: conclave token create", token.Serial)
 	}
 	revived := !token.valid(x.state.now) // it is then as good as a new one
-	if err := x.demandForCredential(revived, WhoOf(c.holder(x.state)).Alike); err != nil {
+	if err := x.requireCredentialApprovals(revived, WhoOf(c.holder(x.state)).Alike); err != nil {
 		return err
 	}
 	next := *token.Token

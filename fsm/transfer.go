@@ -27,7 +27,7 @@ const (
 	KindUndelegation TransferKind = "undelegation"
 )
 
-func (k TransferKind) delegates() bool { return k == KindDelegation || k == KindUndelegation }
+func (k TransferKind) changesDelegation() bool { return k == KindDelegation || k == KindUndelegation }
 
 var transferKinds = []TransferKind{KindTransfer, KindCancellation, KindCall, KindSafe, KindTypedData, KindMessage, KindBatch}
 
@@ -87,7 +87,7 @@ type Delegation struct {
 // hasValidKind reports whether the kind is known and fits the fields: a delegation has a Delegation and no
 // payments, and any other kind has no Delegation.
 func (t *Transfer) hasValidKind() bool {
-	if t.Kind.delegates() {
+	if t.Kind.changesDelegation() {
 		return isAddress(t.Delegation.To) && t.Delegation.Staked.valid() && len(t.Payments) == 0
 	}
 	return slices.Contains(transferKinds, t.Kind) && t.Delegation == Delegation{}

@@ -39,8 +39,8 @@ func (l Ledger) Unaccounted(k *Key) bool {
 		u.Class.Presumed != (Amount{}) && l.classLimit(k).reachedBy(u.Class.Spent)
 }
 
-// AllUnaccounted yields, in order, the names of the keys that are Unaccounted. It scans every key.
-func (l Ledger) AllUnaccounted() iter.Seq[KeyName] {
+// KeysPresumedSpent yields, in order, the names of the keys that are Unaccounted. It scans every key.
+func (l Ledger) KeysPresumedSpent() iter.Seq[KeyName] {
 	return func(yield func(KeyName) bool) {
 		l.state.scanKeys(func(name KeyName, k *Key) bool { return !l.Unaccounted(k) || yield(name) })
 	}
@@ -54,7 +54,7 @@ func (c ReleaseKeys) unaccountedKeys(s *State) (names []KeyName) {
 		}
 		return names
 	}
-	for name := range s.Ledger().AllUnaccounted() {
+	for name := range s.Ledger().KeysPresumedSpent() {
 		if c.All || (Selector{Class: c.Class, Label: c.Label}).Chooses(s.KeyRecord(name)) {
 			names = append(names, name)
 		}

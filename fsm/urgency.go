@@ -29,7 +29,7 @@ func (a Action) Urgency() Urgency {
 // renews their own client certificate. Such a renewal is recognised from the event's detail, because the event's format is frozen and names
 // the holder nowhere else.
 func (e Event) Urgency() Urgency {
-	if e.Action == "certificate.issue" && e.heldBy(e.Actor) {
+	if e.Action == "certificate.issue" && e.isAboutCertificateOf(e.Actor) {
 		return Routine
 	}
 	return e.Action.Urgency()

@@ -22,7 +22,7 @@ func TestUrgencies(t *testing.T) {
 		}
 	}
 	for d := range fsm.Deeds() {
-		weighty := d.Has(fsm.Restricts) && !d.Has(fsm.Reported) || d.Has(fsm.Admits) || fsm.Event{Action: d.Action}.BringsMaterial()
+		weighty := d.Has(fsm.Restricts) && !d.Has(fsm.Reported) || d.Has(fsm.Admits) || fsm.Event{Action: d.Action}.AddsIrreplaceableData()
 		if weighty && d.Action.Urgency() != fsm.Administrative {
 			t.Errorf("%s changes access or keys, so it must be administrative", d.Action)
 		}

@@ -38,7 +38,7 @@ type VersionUse struct {
 	// LastAsked is when UsedVersion.Asked was last reported. In the key's record it would let a caller outdate requests for approval.
 	LastAsked Time `cbor:"4,keyasint,omitempty" level:"4"`
 	// LateWrite is the last write after the version's first replacement, and LastRewrap the last rewrap of its data. See
-	// Schedule.UnmovedWrite.
+	// Schedule.WriteMissedByRewrapAt.
 	LateWrite  Time `cbor:"5,keyasint,omitempty" level:"6"`
 	LastRewrap Time `cbor:"6,keyasint,omitempty" level:"6"`
 }
@@ -55,7 +55,7 @@ type useLedger struct {
 	Lapses []useLapse `cbor:"2,keyasint,omitempty"`
 	// WritesSince is when the cluster was raised to FinishedLevel, before which no node reported writes.
 	WritesSince Time `cbor:"3,keyasint,omitempty" level:"5"`
-	// PeriodsSince is the time from which Class.AutoDestroy counts at the earliest. See restartPeriods.
+	// PeriodsSince is the time from which Class.AutoDestroy counts at the earliest. See restartWaitingPeriods.
 	PeriodsSince Time `cbor:"4,keyasint,omitempty" level:"5"`
 }
 

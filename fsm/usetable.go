@@ -82,9 +82,9 @@ func (t useTable) scan(yield func(*Use) bool) {
 	})
 }
 
-// useRecords returns the row of the table kinds that says how State.uses is copied, written and restored. Snapshots always hold full Use
-// records, and never a briefUse.
-func useRecords(number byte) kind {
+// newUseRecordsKind returns the row of the table kinds that says how State.uses is copied, written and restored. Snapshots always hold full
+// Use records, and never a briefUse.
+func newUseRecordsKind(number byte) kind {
 	return kind{
 		number: number,
 		row:    reflect.TypeFor[Use](),

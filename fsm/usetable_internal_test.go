@@ -21,7 +21,7 @@ func TestTheTableOfUsesLosesNothing(t *testing.T) {
 		{Versions: []VersionUse{{Version: 1}, {Version: 2}}},
 		{},
 	}
-	rows := useRecords(0)
+	rows := newUseRecordsKind(0)
 	for _, first := range records {
 		for i, second := range records {
 			var before, after State

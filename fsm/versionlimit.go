@@ -6,14 +6,14 @@ const (
 	// manyVersions is the number of versions at which a key counts as close to MaxVersions. From this number on, a key that rotates at the
 	// shortest period, MinPeriod, reaches the limit within 31 days.
 	manyVersions = MaxVersions - int(31*day/MinPeriod)
-	// paceVersions is the number of recent rotations from which VersionsRunOut estimates how often a key rotates. The estimate is needed
+	// paceVersions is the number of recent rotations from which VersionLimitDate estimates how often a key rotates. The estimate is needed
 	// for keys that are rotated after a number of uses, or by an external job.
 	paceVersions = 100
 )
 
-// VersionsRunOut estimates when a rotation of the key will first be refused because of MaxVersions. It returns zero if that is
+// VersionLimitDate estimates when a rotation of the key will first be refused because of MaxVersions. It returns zero if that is
 // more than MaxPeriod away, or if nothing rotates the key.
-func (s Schedule) VersionsRunOut(k *Key, now Time) Time {
+func (s Schedule) VersionLimitDate(k *Key, now Time) Time {
 	n := len(k.Versions)
 	if k.Destroyed() || k.Name.Own() || k.PrimaryVersion().State > StateSuspended {
 		return 0

@@ -10,7 +10,7 @@ import (
 
 func TestAJobThatRotatesShowsItsPace(t *testing.T) {
 	s := rotated(t, 5, storing(0))
-	runsOut := func() fsm.Time { return s.m.State().Schedule().VersionsRunOut(s.m.State().KeyRecord("k"), s.clock) }
+	runsOut := func() fsm.Time { return s.m.State().Schedule().VersionLimitDate(s.m.State().KeyRecord("k"), s.clock) }
 	shortlisted := func() bool {
 		state := s.m.State()
 		return len(slices.Collect(state.Walk(fsm.KeyWalk{Among: state.ShortlistLosses(s.clock, 30*aDay)}))) == 1

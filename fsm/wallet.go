@@ -79,9 +79,9 @@ type Wallet struct {
 	Completed uint64 `cbor:"100,keyasint,omitempty" level:"3"`
 }
 
-// LastRestricted returns the log index of the latest change that may have made the wallet stricter. That is a change of its rules, or the
-// tightening of one of its address lists.
-func (w *Wallet) LastRestricted() uint64 { return max(w.Revision, w.Narrowed) }
+// LastRestrictionIndex returns the log index of the latest change that may have made the wallet stricter. That is a change of its rules, or
+// the tightening of one of its address lists.
+func (w *Wallet) LastRestrictionIndex() uint64 { return max(w.Revision, w.Narrowed) }
 
 func (w *Wallet) id() KeyName { return w.Key }
 
@@ -274,9 +274,9 @@ func (r *WalletRules) hash() string {
 	return fmt.Sprintf("sha256:%x", sha256.Sum256(must(encoding.Marshal(r))))
 }
 
-// demandEmptyConfirmation requires the approval of a wallet's approvers before its destruction is scheduled. They must confirm that the
+// requireEmptyWalletApproval requires the approval of a wallet's approvers before its destruction is scheduled. They must confirm that the
 // wallet is empty, because no node can see its balance.
-func (c ChangeKey) demandEmptyConfirmation(x *execution, k Key) error {
+func (c ChangeKey) requireEmptyWalletApproval(x *execution, k Key) error {
 	w := x.state.Wallets().Of(k.Name)
 	if w == nil || c.Action != ActionDestroy {
 		return nil

@@ -69,7 +69,7 @@ type adversary struct {
 	random   *rand.Rand
 	shape    fsm.Shape
 	ops      caller
-	vets     bool // its node does, see Wallets.Vet
+	vets     bool // its node does, see Wallets.AssessBeforeProposal
 	parts    bool // the rules have a limit for each destination, and stop the wallet
 	window   []held
 	requests map[move]string
@@ -131,7 +131,7 @@ func (a *adversary) propose(by caller, m move) (fsm.Result, []fsm.Event) {
 	c, s := a.command(m), a.m.State().At(a.clock)
 	op := s.KeyRecord(c.Name).SigningAction()
 	if a.vets {
-		for _, id := range s.Wallets().Vet(&c, op, by.id).Supersedes {
+		for _, id := range s.Wallets().AssessBeforeProposal(&c, op, by.id).Supersedes {
 			a.by(by, fsm.CodeOK, fsm.DecideRequest{ID: id})
 		}
 	}

@@ -56,8 +56,8 @@ func (m *Machine) RecountSignatures(index uint64, now Time, backup *State, lost 
 		// Slide the windows only as far as the time of the signature, so that it is counted in the same window as it originally was.
 		m.work.slideWindowsTo(min(e.Time, m.work.now))
 		parts := append(slices.Clone(coins[e.transactionKey()]), e)
-		whole, _ := WithCoins(parts)
-		byWallet[k.Name].add(x, ReadSigned(whole[0]))
+		whole, _ := MergeCoinEvents(parts)
+		byWallet[k.Name].add(x, ParseSignedTransaction(whole[0]))
 		for _, part := range parts {
 			x.emit(Event{Subject: e.Subject, SubjectID: e.SubjectID, Version: e.Version, To: part.To, Detail: part.Detail})
 		}
@@ -91,7 +91,7 @@ func distinctSignatures(events []Event) (all []Event) {
 }
 
 // transactionKey returns a map key that is the same for all events about one transaction of one wallet.
-func (e Event) transactionKey() string { return e.SubjectID + " " + ReadSigned(e).ID }
+func (e Event) transactionKey() string { return e.SubjectID + " " + ParseSignedTransaction(e).ID }
 
 // coinsByTransaction collects the extra events that list the coins (inputs) of large transactions. It groups them by transactionKey, and
 // drops duplicates.
@@ -200,7 +200,7 @@ func (r *recount) add(x *execution, t SignedTransaction) {
 	before, shared := r.findSpend(s, &c, t.Replaces)
 	// No shared input is known, so the spend consumes a placeholder. Only this very transaction can then join the spend: see Rejoin.
 	if len(shared) == 0 {
-		shared = []string{c.Transfer.lostPrefix() + formatUint(x.index)}
+		shared = []string{c.Transfer.lostInputsPrefix() + formatUint(x.index)}
 	}
 	// The fields Rules and Approval stay unset. A later fee bump therefore needs the same approval as a new transfer would.
 	g := signing{Transfer: hash, Payments: chain.countedPayments(&c.Transfer), Fee: c.Fee, ID: t.ID, At: x.first}
@@ -266,15 +266,15 @@ func (r *recount) rebuildCommand(w *Wallet, t SignedTransaction) SignTransfer {
 	return c
 }
 
-// lostMark begins every placeholder that stands for the unknown inputs of a recounted transaction: see lostPrefix.
+// lostMark begins every placeholder that stands for the unknown inputs of a recounted transaction: see lostInputsPrefix.
 const lostMark = "lost/"
 
-// lostPrefix returns the prefix of a placeholder for a transfer's inputs. A restore records the placeholder in spend.Consumes if the lost
-// event does not name the real inputs.
+// lostInputsPrefix returns the prefix of a placeholder for a transfer's inputs. A restore records the placeholder in spend.Consumes if the
+// lost event does not name the real inputs.
 //
 // The prefix includes a hash of the payments, because the event may come from an unsigned log. If a forged event understates the payments,
 // the real transaction does not match the placeholder, and so cannot get past the limits.
-func (t *Transfer) lostPrefix() string {
+func (t *Transfer) lostInputsPrefix() string {
 	text := fmt.Appendln(nil, t.ChainID, t.From)
 	for _, p := range t.Payments {
 		text = fmt.Appendln(text, p.To, p.Token, p.Amount.Int())
@@ -282,13 +282,13 @@ func (t *Transfer) lostPrefix() string {
 	return fmt.Sprintf("%s%x/", lostMark, sha256.Sum256(text))
 }
 
-// Rejoin lets replicas recognise a transaction that a restore has already counted, so that they treat it as a repeat. If the restore
-// recorded a placeholder for the transaction's inputs, Rejoin sets c.Consumes to that placeholder.
+// MatchRestoredSpend lets replicas recognise a transaction that a restore has already counted, so that they treat it as a repeat. If the
+// restore recorded a placeholder for the transaction's inputs, Rejoin sets c.Consumes to that placeholder.
 //
 // hasID reports whether the transaction has the given id. The proposer must call Rejoin, because replicas never see the transaction's
 // bytes.
-func (ws Wallets) Rejoin(c *SignTransfer, hasID func(string) bool) {
-	prefix := c.Transfer.lostPrefix()
+func (ws Wallets) MatchRestoredSpend(c *SignTransfer, hasID func(string) bool) {
+	prefix := c.Transfer.lostInputsPrefix()
 	// Search the withdrawal ids as well as the spends, because an id can be remembered after its spend has expired.
 	for _, id := range c.Transfer.walletWithdrawalIDs() {
 		u, has := ws.state.withdrawals.Get(walletRecordID(c.Name, id))

@@ -89,8 +89,8 @@ func (d *payoutDesk) allSlots() []string {
 
 // judge returns what a node with the given state would answer.
 func (d *payoutDesk) judge(s *fsm.State, c fsm.SignTransfer) fsm.Result {
-	s.Wallets().Rejoin(&c, func(id string) bool { return id == c.ID })
-	return s.Wallets().Vet(&c, fsm.OpSignTransfer, d.app.id).Result
+	s.Wallets().MatchRestoredSpend(&c, func(id string) bool { return id == c.ID })
+	return s.Wallets().AssessBeforeProposal(&c, fsm.OpSignTransfer, d.app.id).Result
 }
 
 // restore goes back to a backup in a new epoch, counts the lost events, and releases the wallet.
@@ -242,7 +242,7 @@ func TestARestoredFeeBumpWithUnknownInputsIsOnlyRepeated(t *testing.T) {
 		t.Fatal("the withdrawal is signed twice")
 	}
 	repeat := from("ac")
-	x.m.State().Wallets().Rejoin(&repeat, func(id string) bool { return id == "ac" })
+	x.m.State().Wallets().MatchRestoredSpend(&repeat, func(id string) bool { return id == "ac" })
 	x.signs(repeat)
 	x.wantSpent("1 0.00001")
 }

@@ -78,7 +78,7 @@ func (c SetWalletRules) apply(x *execution) error {
 	if x.state.FeatureLevel() >= WayOutLevel && c.Rules.Addresses < was.Rules.Addresses {
 		next.Widest = max(was.Widest, was.Rules.Addresses)
 	}
-	change += c.fixDescriptor(x, was, &next)
+	change += c.applyDescriptor(x, was, &next)
 	x.state.replaceWalletRules(was, &next)
 	x.result.KeyID = k.ID
 	x.emit(Event{

@@ -128,7 +128,7 @@ func (d *decision) checkState() error {
 func (d *decision) checkAddressRange() error {
 	addresses := d.wallet.Rules.Addresses
 	if d.wallet.RescueAt(d.state.now) != nil {
-		addresses = d.wallet.Range()
+		addresses = d.wallet.AddressCount()
 	}
 	if d.wallet.Account.HD() && d.Address >= addresses {
 		return d.forbid("address %d is outside its range of %d addresses", d.Address, addresses)
@@ -172,7 +172,7 @@ func (d *decision) prepare() {
 		d.terms.FeeCeiling = UnitsOf(ceiling)
 	}
 
-	if d.level < WayOutLevel && d.takenForCancellation() {
+	if d.level < WayOutLevel && d.countsAsCancellation() {
 		d.payments, d.waived = nil, len(t.Payments) > 0
 	}
 	d.signing = signing{Transfer: hash, Payments: d.payments, Fee: UnitsOf(d.fee), ID: d.ID, At: d.state.now, Rules: d.wallet.Revision}
@@ -189,9 +189,9 @@ func (d *decision) prepare() {
 	}
 }
 
-// takenForCancellation reports whether the transaction counts as a cancellation under the rule of feature level 2. Under that rule, a
+// countsAsCancellation reports whether the transaction counts as a cancellation under the rule of feature level 2. Under that rule, a
 // replacement that pays only the wallet itself counts against no limit, whatever inputs it adds.
-func (d *decision) takenForCancellation() bool {
+func (d *decision) countsAsCancellation() bool {
 	if d.known != nil {
 		return len(d.known.Payments) == 0
 	}
@@ -223,7 +223,7 @@ func (d *decision) checkRescue() error {
 	}
 	elsewhere := func(p Payment) bool { return !p.revokes() && (p.Allowance != NoAllowance || p.To != to && !p.Own) }
 	t, open := &d.Transfer, d.wallet.RescueAt(d.state.now)
-	plain := t.Kind == KindTransfer || t.Kind == KindCancellation || t.Kind.delegates()
+	plain := t.Kind == KindTransfer || t.Kind == KindCancellation || t.Kind.changesDelegation()
 	if !plain && !open.allowsCall(t) || slices.ContainsFunc(t.Payments, elsewhere) {
 		return refuse(CodeState, "wallet %s is %s, and signs only transfers to its rescue address %s", d.Name, state, to)
 	}
@@ -283,7 +283,7 @@ func (d *decision) checkListed() error {
 	return nil
 }
 
-func (d *decision) spendAfter() *spend { return d.before.withSigning(d.signing, d.consumes) }
+func (d *decision) spendAfterSigning() *spend { return d.before.withSigning(d.signing, d.consumes) }
 
 // checkCapacity refuses a transaction that would make the state keep too many spends, withdrawal ids or allowances. It never refuses a fee
 // bump.
@@ -296,7 +296,7 @@ func (d *decision) checkCapacity() error {
 	grows := len(d.before.Signings) == 0 || d.known == nil && len(d.Transfer.walletWithdrawalIDs()) > 0
 	if grows && (own >= MaxSpends || all >= MaxAllSpends) {
 		const format = "wallet %s has %d transactions inside its period, and all wallets have %d; the limits are %d and %d"
-		return d.refuseUnlessWayOut("the number of transactions in one period",
+		return d.refuseUnlessCancelOrRevoke("the number of transactions in one period",
 			refuse(CodeLimit, format, d.Name, own, all, MaxSpends, MaxAllSpends))
 	}
 	if over := d.allowancesOverLimit(); over > 0 && len(d.state.lapsedAllowances(d.SignTransfer, over)) < over {
@@ -314,7 +314,7 @@ func (d *decision) checkSigningCount() error {
 		return nil
 	}
 	d.spendFull = true
-	return d.refuseUnlessWayOut("the number of transfers for one nonce or input",
+	return d.refuseUnlessCancelOrRevoke("the number of transfers for one nonce or input",
 		refuse(CodeLimit, "%d different transfers have been signed for this nonce or input, which is the limit", len(d.before.Signings)))
 }
 
@@ -373,9 +373,9 @@ func (a Assessment) Fee() string {
 	return ""
 }
 
-// Repeats reports whether the wallet has a record of signing exactly this transaction before. It applies only to blockchains that have no
-// nonce, and identify a transaction by its bytes.
-func (a Assessment) Repeats() bool {
+// IsAlreadySigned reports whether the wallet has a record of signing exactly this transaction before. It applies only to blockchains that
+// have no nonce, and identify a transaction by its bytes.
+func (a Assessment) IsAlreadySigned() bool {
 	d := &a.decision
 	return d.before != nil && d.chain.family.exclusion == byBytes && (d.known != nil || d.replacedExpiredID != "")
 }

@@ -22,9 +22,9 @@ func (s *State) destinationValidator() func(string) bool {
 
 func isShortDestination(s string) bool { return !isAddress(s) && isDestination(s) }
 
-// needOfDestinations returns the feature level that a command needs if it contains a very short destination address. Replicas at level 2
+// levelForDestinations returns the feature level that a command needs if it contains a very short destination address. Replicas at level 2
 // would refuse such an address as malformed. With this result, a node can decline to propose the command, and tell the caller why.
-func needOfDestinations(c Command) need {
+func levelForDestinations(c Command) need {
 	var short bool
 	switch c := c.(type) {
 	case SignTransfer:
@@ -36,7 +36,7 @@ func needOfDestinations(c Command) need {
 	case CreateKey:
 		short = c.Wallet != nil && c.Wallet.Rules.hasShortDestination()
 	case ImportKey:
-		return needOfDestinations(c.Key)
+		return levelForDestinations(c.Key)
 	}
 	if !short {
 		return need{}

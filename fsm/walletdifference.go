@@ -78,7 +78,7 @@ type RulePath []Term
 func (p RulePath) word() string {
 	steps := make([]string, len(p))
 	for i, step := range p {
-		steps[i] = step.Name + Word(optional(step.Value != nil, "[", step.Value, "]"))
+		steps[i] = step.Name + FormatValue(optional(step.Value != nil, "[", step.Value, "]"))
 	}
 	return strings.Join(steps, ".")
 }
@@ -86,7 +86,7 @@ func (p RulePath) word() string {
 // Difference describes how the rules r differ from the earlier rules was. It returns one line of text for each result of Changes.
 func (r *WalletRules) Difference(was *WalletRules, f Family) (lines []string) {
 	for _, c := range r.Changes(was, f.chainName) {
-		lines = append(lines, Word(Phrase{c.Path, c.Says}))
+		lines = append(lines, FormatValue(Phrase{c.Path, c.Says}))
 	}
 	return lines
 }
@@ -117,11 +117,11 @@ func (d *difference) compare(path RulePath, was, now reflect.Value) {
 	switch {
 	case now.Kind() == reflect.Struct:
 		for i := range now.NumField() {
-			d.compare(append(slices.Clip(path), Term{Name: fieldWord(now.Type().Field(i))}), typedField(was, i), typedField(now, i))
+			d.compare(append(slices.Clip(path), Term{Name: snakeCaseName(now.Type().Field(i))}), typedField(was, i), typedField(now, i))
 		}
 	case isRuleList(now):
 		d.compareLists(path, was, now)
-	case Word(ruleValue(was)) != Word(ruleValue(now)):
+	case FormatValue(ruleValue(was)) != FormatValue(ruleValue(now)):
 		says := Phrase{" changes from ", ruleValue(was), " to ", ruleValue(now)}
 		d.changes = append(d.changes, RuleChange{path, says, was.Interface(), now.Interface()})
 	}
@@ -157,7 +157,7 @@ func (d *difference) addFallbacks(was, now *ChainRules) {
 		others := now.limit(before.Asset, ToAny)
 		moved := slices.DeleteFunc(slices.Clone(before.To), func(to string) bool { return to == ToAny || now.limit(before.Asset, to) != others })
 		if others != nil && len(moved) > 0 {
-			d.add(nil, "on ", d.chainName(now.ChainID), ", ", before.Asset, " to ", Separated(Addresses(moved), ", "),
+			d.add(nil, "on ", d.chainName(now.ChainID), ", ", before.Asset, " to ", JoinValues(Addresses(moved), ", "),
 				" falls under the limit ", ruleValue(reflect.ValueOf(*others)))
 		}
 	}
@@ -218,16 +218,16 @@ func ruleValue(v reflect.Value) Value {
 		for _, entry := range v.Seq2() {
 			parts = append(parts, ruleValue(entry))
 		}
-		return Phrase{"[", Separated(parts, ", "), "]"}
+		return Phrase{"[", JoinValues(parts, ", "), "]"}
 	case v.Kind() == reflect.Slice:
 		return base64.StdEncoding.EncodeToString(v.Bytes())
 	case v.Kind() == reflect.Struct:
 		for i := range v.NumField() {
 			if value := ruleValue(typedField(v, i)); value != unset {
-				parts = append(parts, Phrase{fieldWord(v.Type().Field(i)), ": ", value})
+				parts = append(parts, Phrase{snakeCaseName(v.Type().Field(i)), ": ", value})
 			}
 		}
-		return Phrase{"{", Separated(parts, ", "), "}"}
+		return Phrase{"{", JoinValues(parts, ", "), "}"}
 	}
 	return v.Interface()
 }

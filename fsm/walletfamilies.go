@@ -180,7 +180,7 @@ func (f *family) whyNoBatches() string {
 // checkKind refuses a kind of transfer that does not exist on the family's chains, such as a cancellation on a chain that cannot replace
 // transactions.
 func (f *family) checkKind(t *Transfer) error {
-	if t.Kind == KindCancellation && f.exclusion == byBytes || t.Kind.delegates() && !f.delegates {
+	if t.Kind == KindCancellation && f.exclusion == byBytes || t.Kind.changesDelegation() && !f.delegates {
 		return invalid("a %s wallet has no transactions of the kind %s", f.title, t.Kind)
 	}
 	return nil

@@ -108,7 +108,7 @@ func (d *decision) kind() TransferKind {
 }
 
 // detail describes the transaction for the lifecycle log, without its inputs and change. Amounts use the symbols and decimals that the
-// wallet's rules define at the time of signing. ReadSigned parses this text.
+// wallet's rules define at the time of signing. ParseSignedTransaction parses this text.
 func (d *decision) detail() string {
 	t := &d.Transfer
 	fields := []string{"kind=" + string(d.kind()), "id=" + d.ID}
@@ -198,8 +198,8 @@ type SignedPayment struct {
 // SignedCoin is a Coin in a wallet's history.
 type SignedCoin struct{ Amount, Path, Name string }
 
-// ReadSigned parses an event that records a wallet's signature. Such an event has the subject that WalletSubject returns.
-func ReadSigned(e Event) SignedTransaction {
+// ParseSignedTransaction parses an event that records a wallet's signature. Such an event has the subject that WalletSubject returns.
+func ParseSignedTransaction(e Event) SignedTransaction {
 	t, fields := SignedTransaction{}, map[string]string{}
 	for _, field := range e.walletFields() {
 		name, value := field.Name, field.Value()
@@ -230,10 +230,10 @@ func ReadSigned(e Event) SignedTransaction {
 	return t
 }
 
-// WithCoins reduces a wallet's events to one event for each transaction. A large transaction lists its coins in overflow events that
-// precede its own event, and WithCoins appends those lists to the transaction's detail. If events ends with overflow events whose
+// MergeCoinEvents reduces a wallet's events to one event for each transaction. A large transaction lists its coins in overflow events that
+// precede its own event, and MergeCoinEvents appends those lists to the transaction's detail. If events ends with overflow events whose
 // transaction is missing, they are returned in rest.
-func WithCoins(events []Event) (all, rest []Event) {
+func MergeCoinEvents(events []Event) (all, rest []Event) {
 	for _, e := range events {
 		if e.To == coinsEvent {
 			rest = append(rest, e)

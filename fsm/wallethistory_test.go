@@ -27,11 +27,11 @@ func (x *exchange) history(c fsm.SignTransfer) fsm.SignedTransaction {
 			x.t.Fatal(err)
 		}
 	}
-	all, rest := fsm.WithCoins(events)
+	all, rest := fsm.MergeCoinEvents(events)
 	if len(all) != 1 || len(rest) > 0 || len(events) > 1+fsm.MaxCoinsEvents {
 		x.t.Fatalf("%s, with %d events", r.Message, len(events))
 	}
-	return fsm.ReadSigned(all[0])
+	return fsm.ParseSignedTransaction(all[0])
 }
 
 func TestTheHistoryNamesCoinsAndConsolidations(t *testing.T) {

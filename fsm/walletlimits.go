@@ -63,7 +63,8 @@ func (d *decision) checkLimits() error {
 	if err != nil {
 		return err
 	}
-	t := tally{decision: d, own: d.signing.charges(d.wallet, d.chain), was: d.before.charges(d.wallet), next: d.spendAfter().charges(d.wallet)}
+	t := tally{decision: d, own: d.signing.charges(d.wallet, d.chain), was: d.before.charges(d.wallet),
+		next: d.spendAfterSigning().charges(d.wallet)}
 	for _, l := range touched {
 		id := d.wallet.totalID(d.chain.ChainID, l)
 		t.check(l, id, "to "+l.describeDestinations())
@@ -94,12 +95,12 @@ func (t *tally) check(l *Limit, id, what string) {
 		t.forbidden = cmp.Or(t.forbidden, t.forbid("%s %s is more than the limit of %s per transaction", a.format(own), what, l.PerTransaction))
 	}
 	if l.PerPeriod.exceededBy(total, a.Decimals) {
-		refusal := t.overBudget(id, a, l.PerPeriod, what)
+		refusal := t.errOverBudget(id, a, l.PerPeriod, what)
 		// A cancellation or revocation pays only a fee, so the limit on fees is the only limit that it can exceed here.
-		t.exhausted = cmp.Or(t.exhausted, t.refuseUnlessWayOut("the period's limit on fees", refusal))
+		t.exhausted = cmp.Or(t.exhausted, t.refuseUnlessCancelOrRevoke("the period's limit on fees", refusal))
 	}
 	switch {
-	case t.alreadyAllowedUnapproved():
+	case t.wasAllowedWithoutApproval():
 	case l.ApprovalAbove.exceededBy(own, a.Decimals):
 		t.requireApprovers(fmt.Sprintf(causeAmount, l.ApprovalAbove, l.Asset))
 	case l.ApprovalAfter.exceededBy(total, a.Decimals):
@@ -117,28 +118,28 @@ func (t *tally) checkParts(l *Limit, id string) {
 			switch id := id + part.suffix; {
 			case !part.cap.exceededBy(t.total(id), a.Decimals):
 			case part.routine:
-				t.routineRefusal = cmp.Or(t.routineRefusal, t.overBudget(id, a, part.cap, part.words))
+				t.routineRefusal = cmp.Or(t.routineRefusal, t.errOverBudget(id, a, part.cap, part.words))
 			case !part.soft:
-				t.exhausted = cmp.Or(t.exhausted, t.overBudget(id, a, part.cap, part.words))
-			case !t.alreadyAllowedUnapproved():
+				t.exhausted = cmp.Or(t.exhausted, t.errOverBudget(id, a, part.cap, part.words))
+			case !t.wasAllowedWithoutApproval():
 				t.requireApprovers(fmt.Sprintf(causeTotal, part.words, part.cap, l.Asset, t.wallet.Rules.Period))
 			}
 		}
 	}
 }
 
-func (t *tally) overBudget(id string, a Asset, limit Decimal, what string) error {
+func (t *tally) errOverBudget(id string, a Asset, limit Decimal, what string) error {
 	err := refuse(CodeBudget, "wallet %s cannot spend %s %s now: it has spent %s of its limit of %s in the last %s",
 		t.Name, a.format(t.own[id]), what, decimalOf(t.state.windows.total(id), a.Decimals), limit, t.wallet.Rules.Period)
-	if t.oversized == nil && limit.exceededBy(t.own[id], a.Decimals) && !t.isWayOut() {
+	if t.oversized == nil && limit.exceededBy(t.own[id], a.Decimals) && !t.cancelsOrRevokes() {
 		t.oversized = fmt.Errorf("%w; this amount alone is above the limit, so waiting does not help", err)
 	}
 	return err
 }
 
-// alreadyAllowedUnapproved reports whether the wallet's current rules have already allowed this transfer without the wallet's approvers.
+// wasAllowedWithoutApproval reports whether the wallet's current rules have already allowed this transfer without the wallet's approvers.
 // Signing the transfer again with a higher fee then needs no approval either, however much the wallet has spent since.
-func (d *decision) alreadyAllowedUnapproved() bool {
+func (d *decision) wasAllowedWithoutApproval() bool {
 	// The earlier payments were not counted if the earlier transaction was treated as a cancellation.
 	counted := d.known != nil && len(d.known.Payments) == len(d.payments)
 	return counted && d.known.Rules == d.wallet.Revision && !d.known.approved()
@@ -158,7 +159,7 @@ func (d *decision) touchedLimits() (all []*Limit, _ error) {
 			return nil, d.forbid("tokens does not list %s on %s", p.Token, d.chainName())
 		case l == nil && p.Own:
 			return nil, d.forbid("no limit allows %s to the wallet's own addresses (to: %s)", a.Symbol, ToOwn)
-		case l == nil && d.mayBeOwn(a):
+		case l == nil && d.mayBeOwnPayment(a):
 			return nil, d.forbid("no limit allows %s to %s; if that is one of the wallet's own addresses, name its path with --to-path "+
 				"(to_path in the API)", a.Symbol, p.To)
 		case l == nil:
@@ -172,9 +173,9 @@ func (d *decision) touchedLimits() (all []*Limit, _ error) {
 	return all, nil
 }
 
-// mayBeOwn reports whether a refused payment of the asset might be allowed as a payment to the wallet's own addresses. For that, the caller
-// would have to give the recipient's derivation path.
-func (d *decision) mayBeOwn(a Asset) bool {
+// mayBeOwnPayment reports whether a refused payment of the asset might be allowed as a payment to the wallet's own addresses. For that, the
+// caller would have to give the recipient's derivation path.
+func (d *decision) mayBeOwnPayment(a Asset) bool {
 	return d.level >= WayOutLevel && d.wallet.Account.HD() && d.chain.family.exclusion != byInputs && d.chain.limit(a.Symbol, ToOwn) != nil
 }
 

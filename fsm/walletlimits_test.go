@@ -183,7 +183,7 @@ func TestTheReleaseOfAStoppedWalletNamesItsRefusals(t *testing.T) {
 		if got := x.m.State().Wallets().Of("hot").Refusals(x.clock); got != i {
 			t.Errorf("%d refusals count, want %d", got, i)
 		}
-		x.by(x.app, fsm.CodeOK, fsm.RefusalOf("hot", c.Transfer.Hash(), x.expect(c, fsm.CodeDenied, "").Message))
+		x.by(x.app, fsm.CodeOK, fsm.NewCountRefusal("hot", c.Transfer.Hash(), x.expect(c, fsm.CodeDenied, "").Message))
 	}
 	id := x.asks(fsm.ReleaseWallet{Name: "hot"})
 	why := x.m.State().Approvals().Request(id).Why

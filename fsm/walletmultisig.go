@@ -36,10 +36,10 @@ func (c SetWalletRules) checkDescriptor(was *Wallet) error {
 	return nil
 }
 
-// fixDescriptor sets a multisig wallet's first address if this command gives the wallet its descriptor, and returns the text to append to
+// applyDescriptor sets a multisig wallet's first address if this command gives the wallet its descriptor, and returns the text to append to
 // the event's detail. The wallet then no longer counts as backed up. Earlier backups have its key, but without the descriptor the key can
 // neither find nor spend the funds.
-func (c SetWalletRules) fixDescriptor(x *execution, was, next *Wallet) (detail string) {
+func (c SetWalletRules) applyDescriptor(x *execution, was, next *Wallet) (detail string) {
 	if c.Rules.Descriptor == was.Rules.Descriptor {
 		return ""
 	}
@@ -47,6 +47,6 @@ func (c SetWalletRules) fixDescriptor(x *execution, was, next *Wallet) (detail s
 	return descriptorFixed + c.Address
 }
 
-func (e Event) fixesDescriptor() bool {
+func (e Event) setsDescriptor() bool {
 	return e.Action == ActionOf(SetWalletRules{}) && e.Fields().Has("descriptor")
 }

@@ -38,7 +38,7 @@ func TestAMultisigWalletGetsItsDescriptorOnce(t *testing.T) {
 	}
 	x.by(x.olga, fsm.CodeOK, x.verdict(x.olga, id, true))
 	x.by(x.omar, fsm.CodeOK, x.verdict(x.omar, id, true))
-	if _, events := x.apply(fix); !slices.ContainsFunc(events, fsm.Event.BringsMaterial) {
+	if _, events := x.apply(fix); !slices.ContainsFunc(events, fsm.Event.AddsIrreplaceableData) {
 		t.Errorf("no increment would save the descriptor: %v", events)
 	}
 	x.reload()
@@ -56,7 +56,7 @@ func TestAMultisigWalletGetsItsDescriptorOnce(t *testing.T) {
 	}
 	fix.Rules.Descriptor, fix.Rules.Addresses, fix.Address = rules.Descriptor, 5, mallory
 	if _, events := x.apply(fix); shared().Rules.Addresses != 5 || shared().Account.Address != cold ||
-		slices.ContainsFunc(events, fsm.Event.BringsMaterial) {
+		slices.ContainsFunc(events, fsm.Event.AddsIrreplaceableData) {
 		t.Errorf("after a tightening: %+v", shared())
 	}
 }

@@ -25,9 +25,9 @@ func (r *WalletRules) WhyLooser(was *WalletRules, f Family) string {
 		return "the rescue address changes"
 	case r.Addresses > was.Addresses:
 		return "the range of addresses grows"
-	case !countWithin(r.ChangeAddresses, was.ChangeAddresses):
+	case !isCountAtLeastAsStrict(r.ChangeAddresses, was.ChangeAddresses):
 		return "change can go to more addresses"
-	case !countWithin(r.StopAfterRefusals, was.StopAfterRefusals):
+	case !isCountAtLeastAsStrict(r.StopAfterRefusals, was.StopAfterRefusals):
 		return "the wallet stops after more refusals, or never"
 	case !subset(was.DenyLists, r.DenyLists):
 		return "a deny list no longer applies"
@@ -50,9 +50,9 @@ func (r *WalletRules) WhyLooser(was *WalletRules, f Family) string {
 	return ""
 }
 
-// countWithin reports whether the limit n is at least as strict as the limit other. Zero means no limit. Decimal.atLeastAsStrictAs does the
-// same for amounts.
-func countWithin(n, other uint32) bool { return other == 0 || n != 0 && n <= other }
+// isCountAtLeastAsStrict reports whether the limit n is at least as strict as the limit other. Zero means no limit.
+// Decimal.atLeastAsStrictAs does the same for amounts.
+func isCountAtLeastAsStrict(n, other uint32) bool { return other == 0 || n != 0 && n <= other }
 
 func (r *WalletRules) allowsMessage(text string) bool {
 	return slices.ContainsFunc(r.Messages, func(beginning string) bool { return strings.HasPrefix(text, beginning) })
@@ -82,7 +82,7 @@ func (c chainView) whyLooser(was chainView) string {
 		return "a Safe's payments no longer count against the limits"
 	case !subset(c.Batches, was.Batches):
 		return "a batch contract is new"
-	case !callsWithin(c.Calls, was.Calls) || !callsWithin(c.TypedData, was.TypedData):
+	case !areCallsAtLeastAsStrict(c.Calls, was.Calls) || !areCallsAtLeastAsStrict(c.TypedData, was.TypedData):
 		return "a call or a type of message is new, or needs no approval any more"
 	}
 	return c.whyLimitsLooser(was)
@@ -92,7 +92,7 @@ func subset[T comparable](some, all []T) bool {
 	return !slices.ContainsFunc(some, func(one T) bool { return !slices.Contains(all, one) })
 }
 
-func callsWithin(rules, was []CallRule) bool {
+func areCallsAtLeastAsStrict(rules, was []CallRule) bool {
 	return !slices.ContainsFunc(rules, func(r CallRule) bool {
 		before, listed := findCall(was, r.Contract, r.Method)
 		return !listed || before.Approval && !r.Approval

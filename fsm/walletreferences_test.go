@@ -47,7 +47,7 @@ func TestARescueWithAReferenceNeedsItsOwnApproval(t *testing.T) {
 	if signed < 0 {
 		t.Fatalf("the approved transfer is not signed: %s", r.Message)
 	}
-	if got := fsm.ReadSigned(events[signed]); !slices.Equal(got.References, []string{shop, cold}) || len(got.Payments) != 1 {
+	if got := fsm.ParseSignedTransaction(events[signed]); !slices.Equal(got.References, []string{shop, cold}) || len(got.Payments) != 1 {
 		t.Errorf("the history has %+v", got)
 	}
 	x.signs(tronPayment("plain", haven))

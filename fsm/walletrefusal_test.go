@@ -11,13 +11,13 @@ import (
 
 func (x *exchange) assessment(c fsm.SignTransfer) fsm.Assessment {
 	s := x.m.State().At(x.clock)
-	return s.Wallets().Vet(&c, s.KeyRecord(c.Name).SigningAction(), x.app.id)
+	return s.Wallets().AssessBeforeProposal(&c, s.KeyRecord(c.Name).SigningAction(), x.app.id)
 }
 
 func TestFinalRefusalsComeBeforeTemporaryOnes(t *testing.T) {
 	const already, later, never = fsm.RefusedSignedAlready, fsm.RefusedLater, fsm.RefusedNever
 	suspend := func(x *exchange) { x.must(ofHot(fsm.ActionSuspend)) }
-	stop := func(x *exchange) { x.by(x.app, fsm.CodeOK, fsm.RefusalOf("hot", [32]byte{1}, "no")) }
+	stop := func(x *exchange) { x.by(x.app, fsm.CodeOK, fsm.NewCountRefusal("hot", [32]byte{1}, "no")) }
 	revoke := func(x *exchange) { x.must(ofHot(fsm.ActionCompromise)) }
 	duplicate, forbidden := withdrawing(1, "3", "w1"), withdrawing(1, "6", "w2")
 	batch := transaction(1, fsm.Payment{To: cold, Amount: "1", Withdrawal: "w2"}, fsm.Payment{To: shop, Amount: wei("3"), Withdrawal: "w1"})
@@ -103,7 +103,7 @@ func TestAnIDIsRememberedUntilItsTransactionExpires(t *testing.T) {
 			c.Validity = fsm.Validity{Expiration: x.clock.Add(test.expires), Blockhash: "hash"}
 			promised := x.assessment(c).RememberedUntil()
 			lost := x.loses(func(signs func(fsm.SignTransfer)) { signs(x.vetted(c)) })
-			if got := fsm.ReadSigned(lost[len(lost)-1]).Validity; (got == c.Validity) != (test.level == 4) {
+			if got := fsm.ParseSignedTransaction(lost[len(lost)-1]).Validity; (got == c.Validity) != (test.level == 4) {
 				t.Errorf("the history has %+v", got)
 			}
 			x.countAgain(lost)

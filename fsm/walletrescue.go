@@ -65,9 +65,9 @@ func (w *Wallet) RescueAt(now Time) *OpenRescue {
 	return w.Rescue
 }
 
-// Range returns how many of an HD wallet's address indexes a node must be able to derive. A rescue can extend the range in the rules. The
-// result grows only when the wallet's Revision changes.
-func (w *Wallet) Range() uint32 {
+// AddressCount returns how many of an HD wallet's address indexes a node must be able to derive. A rescue can extend the range in the
+// rules. The result grows only when the wallet's Revision changes.
+func (w *Wallet) AddressCount() uint32 {
 	if w.Rescue == nil {
 		return w.Rules.Addresses
 	}

@@ -69,9 +69,9 @@ func (c SignRescue) requested() Command {
 }
 func (c SignRescue) apply(x *execution) error { return SignTransfer(c).sign(x) }
 
-// Repeatable reports whether a command can safely be applied twice. Such a command needs no request id, so its rate is not restricted by
+// IsRepeatable reports whether a command can safely be applied twice. Such a command needs no request id, so its rate is not restricted by
 // the limit on how many request ids the cluster remembers.
-func Repeatable(c Command) bool {
+func IsRepeatable(c Command) bool {
 	_, is := c.(interface{ repeatable() })
 	return is
 }
@@ -130,8 +130,8 @@ func (c SignTransfer) sign(x *execution) error {
 		w.Rescue = d.rescue
 		s.wallets.Set(w.Key, &w)
 	}
-	d.noteLimits(x)
-	next := d.spendAfter()
+	d.raiseLimitAlerts(x)
+	next := d.spendAfterSigning()
 	if len(d.before.Signings) == 0 {
 		next.Index = x.index
 	} else {

@@ -213,7 +213,7 @@ func TestAllowances(t *testing.T) {
 		var got []string
 		ws := x.m.State().Wallets()
 		for _, a := range ws.Allowances("hot") {
-			amount, symbol := a.InUnits(ws.Of("hot"))
+			amount, symbol := a.DisplayAmount(ws.Of("hot"))
 			got = append(got, string(amount)+" "+symbol)
 		}
 		if !slices.Equal(got, want) {
@@ -307,7 +307,7 @@ func TestTheLogHasEverySignature(t *testing.T) {
 	if len(events) != 1 || events[0].Subject != "wallet/hot" || !fsm.IsSubject(events[0].Subject) {
 		t.Fatalf("%+v", events)
 	}
-	if diff := cmp.Diff(want, fsm.ReadSigned(events[0])); diff != "" {
+	if diff := cmp.Diff(want, fsm.ParseSignedTransaction(events[0])); diff != "" {
 		t.Error(diff)
 	}
 	if r, events := x.try(c); r.Code != fsm.CodeOK || len(events) != 0 {

@@ -31,8 +31,8 @@ type CountRefusal struct {
 // shownRefusals is the number of recent refusals that a stopped wallet keeps, to explain why it stopped.
 const shownRefusals = 3
 
-// RefusalOf returns the command that counts the refusal of a request with the given hash.
-func RefusalOf(name KeyName, hash [32]byte, message string) CountRefusal {
+// NewCountRefusal returns the command that counts the refusal of a request with the given hash.
+func NewCountRefusal(name KeyName, hash [32]byte, message string) CountRefusal {
 	return CountRefusal{name, hash, Misuse{Detail: strings.TrimPrefix(message, forbiddenPrefix(name))}.Cleaned().Detail}
 }
 
@@ -105,6 +105,6 @@ func (d *decision) checkNotStopped() error {
 		return nil
 	}
 	const format = "wallet %s is stopped after too many refusals, until its approvers release it (%s)"
-	return d.refuseUnlessWayOut("the number of refusals",
+	return d.refuseUnlessCancelOrRevoke("the number of refusals",
 		refuse(CodeState, format, d.Name, suggest.Command("conclave wallet release %s", d.Name)))
 }

@@ -27,12 +27,14 @@ type (
 	Bounds []Term
 )
 
-func (n Network) word() string { return string(n.Family) + Word(optional(n.Name != "", " ", n.Name)) }
+func (n Network) word() string {
+	return string(n.Family) + FormatValue(optional(n.Name != "", " ", n.Name))
+}
 func (t InToken) word() string { return " (token " + t.Contract + ")" }
 
 func (b Bounds) word() (text string) {
 	for _, t := range b {
-		text += " " + t.Name + "=" + Word(t.Value)
+		text += " " + t.Name + "=" + FormatValue(t.Value)
 	}
 	return text
 }
@@ -166,7 +168,7 @@ func (r CallRule) phrase() Phrase {
 
 func (l Limit) phrase() Phrase {
 	or := func(v, otherwise Value) Value {
-		if Word(v) == "" {
+		if FormatValue(v) == "" {
 			return otherwise
 		}
 		return v
@@ -181,5 +183,5 @@ func (l Limit) phrase() Phrase {
 	b = appendIfSet(b, "per_client", l.PerClient)
 	b = appendIfSet(b, "per_destination", l.PerDestination)
 	b = appendIfSet(b, "allow_lists", joined(l.AllowLists))
-	return Phrase{l.Asset, " to ", Separated(Addresses(l.To), ", "), ":", b}
+	return Phrase{l.Asset, " to ", JoinValues(Addresses(l.To), ", "), ":", b}
 }

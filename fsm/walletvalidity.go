@@ -21,8 +21,8 @@ func (v Validity) malformed() bool {
 	return !v.Expiration.inCalendar() || v.Blockhash != "" && !isWord(v.Blockhash, maxShort)
 }
 
-// recordedAt returns v reduced to what a cluster at the given feature level can store. Below validityLevel, the result is empty.
-func (v Validity) recordedAt(level uint32) Validity {
+// reducedToLevel returns v reduced to what a cluster at the given feature level can store. Below validityLevel, the result is empty.
+func (v Validity) reducedToLevel(level uint32) Validity {
 	if level < validityLevel {
 		return Validity{}
 	}

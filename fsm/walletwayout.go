@@ -6,20 +6,20 @@ import (
 	"slices"
 )
 
-// isWayOut reports whether the transaction is a "way out", which takes back something that the wallet has signed. A way out either cancels
-// a transaction of the wallet's current period, or only revokes token allowances. It spends nothing except its fee.
-func (d *decision) isWayOut() bool {
+// cancelsOrRevokes reports whether the transaction is a "way out", which takes back something that the wallet has signed. A way out either
+// cancels a transaction of the wallet's current period, or only revokes token allowances. It spends nothing except its fee.
+func (d *decision) cancelsOrRevokes() bool {
 	t := &d.Transfer
 	pays := slices.ContainsFunc(t.Payments, func(p Payment) bool { return !p.revokes() })
 	cancels, revokes := t.Kind == KindCancellation && len(d.before.Signings) > 0, t.Kind == KindTransfer && len(t.Payments) > 0 && !pays
 	return d.level >= WayOutLevel && (cancels || revokes)
 }
 
-// refuseUnlessWayOut handles a transaction that exceeds a limit which a client can use up. It normally returns the given refusal. For a
-// cancellation or revocation (a "way out") it requires approvers instead, so that a client cannot block a way out by using up the limit.
-// bound names the limit for the approvers.
-func (d *decision) refuseUnlessWayOut(bound string, refusal error) error {
-	if !d.isWayOut() {
+// refuseUnlessCancelOrRevoke handles a transaction that exceeds a limit which a client can use up. It normally returns the given refusal.
+// For a cancellation or revocation (a "way out") it requires approvers instead, so that a client cannot block a way out by using up the
+// limit. bound names the limit for the approvers.
+func (d *decision) refuseUnlessCancelOrRevoke(bound string, refusal error) error {
+	if !d.cancelsOrRevokes() {
 		return refusal
 	}
 	d.requireApprovers("this cancels or revokes what the wallet has signed, and exceeds " + bound)
@@ -31,7 +31,7 @@ func (d *decision) refuseUnlessWayOut(bound string, refusal error) error {
 // up to twice the fee of any transaction that it replaces.
 func (d *decision) mayExceedFeeLimit() bool {
 	atLeastHalf := func(g signing) bool { return d.fee.Cmp(new(big.Int).Lsh(g.Fee.Int(), 1)) <= 0 }
-	return d.isWayOut() && slices.ContainsFunc(d.Consumes, func(consumed string) bool {
+	return d.cancelsOrRevokes() && slices.ContainsFunc(d.Consumes, func(consumed string) bool {
 		p, has := d.state.windows.consumed.Get(walletRecordID(d.Name, consumed))
 		return has && slices.ContainsFunc(p.Signings, atLeastHalf)
 	})
@@ -43,10 +43,10 @@ func (t *Transfer) isPlainCancellation() bool {
 	return t.Kind == KindCancellation && t.Withdrawal == ""
 }
 
-// asksForWayOut reports whether the entry asks for approval of a command that protects a wallet's funds. These commands are a rescue, the
-// cancellation of a transaction and the revocation of an allowance. A change of the wallet's rules and a release of the wallet count too,
-// because they may have to come first.
-func (x *execution) asksForWayOut() bool {
+// requestsFundProtection reports whether the entry asks for approval of a command that protects a wallet's funds. These commands are a
+// rescue, the cancellation of a transaction and the revocation of an allowance. A change of the wallet's rules and a release of the wallet
+// count too, because they may have to come first.
+func (x *execution) requestsFundProtection() bool {
 	if x.state.FeatureLevel() < WayOutLevel {
 		return false
 	}
@@ -56,14 +56,14 @@ func (x *execution) asksForWayOut() bool {
 	case SignTransfer:
 		// The error is ignored, because the same decision has already succeeded on a copy of the state.
 		d, _ := x.state.Wallets().decide(&c, OpSignTransfer, x.entry.Actor)
-		return d.isWayOut()
+		return d.cancelsOrRevokes()
 	}
 	return false
 }
 
-// approvesWayOut reports whether the entry approves a request that protects a wallet's funds: see asksForWayOut. Such entries are rare,
-// because only an approver can approve a request, and each approver only once.
-func (x *execution) approvesWayOut() bool {
+// approvesFundProtection reports whether the entry approves a request that protects a wallet's funds: see requestsFundProtection. Such
+// entries are rare, because only an approver can approve a request, and each approver only once.
+func (x *execution) approvesFundProtection() bool {
 	c, is := x.entry.Command.(DecideRequest)
 	if !is || !c.Approve {
 		return false
@@ -76,7 +76,7 @@ func (x *execution) approvesWayOut() bool {
 // identity by has opened for the same transfer, which is now about to be signed without approvers. The list is empty for a fee bump of a
 // transfer that was allowed earlier, because an open request is then meant as a separate payment.
 func (d *decision) supersededRequests(by Actor) (all []*ChangeRequest) {
-	if d.signing.Approval != nil || d.alreadyAllowedUnapproved() {
+	if d.signing.Approval != nil || d.wasAllowedWithoutApproval() {
 		return nil
 	}
 	var transfer []byte

@@ -16,7 +16,7 @@ func (x *exchange) raised() *exchange {
 // vetted is the command that a node would propose.
 func (x *exchange) vetted(c fsm.SignTransfer) fsm.SignTransfer {
 	s := x.m.State().At(x.clock)
-	s.Wallets().Vet(&c, s.KeyRecord(c.Name).SigningAction(), x.app.id)
+	s.Wallets().AssessBeforeProposal(&c, s.KeyRecord(c.Name).SigningAction(), x.app.id)
 	return c
 }
 

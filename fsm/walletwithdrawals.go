@@ -35,9 +35,9 @@ type withdrawal struct {
 
 func (u *withdrawal) id() string { return walletRecordID(u.Wallet, u.ID) }
 
-// endID returns the key of this record in windows.ends, the index of records by expiry time. Spends are in the same index, and their keys
-// contain only one space. The extra space here prevents a collision with them.
-func (u *withdrawal) endID() string { return endID(u.Until, " "+u.id()) }
+// expiryIndexKey returns the key of this record in windows.ends, the index of records by expiry time. Spends are in the same index, and
+// their keys contain only one space. The extra space here prevents a collision with them.
+func (u *withdrawal) expiryIndexKey() string { return expiryIndexKey(u.Until, " "+u.id()) }
 
 func (u *withdrawal) put(s *State) {
 	if before, had := s.withdrawals.Get(u.id()); had {
@@ -49,13 +49,13 @@ func (u *withdrawal) put(s *State) {
 }
 
 func (u *withdrawal) link(s *State) {
-	s.windows.ends.Set(u.endID(), expiring{u.Until, u})
+	s.windows.ends.Set(u.expiryIndexKey(), expiring{u.Until, u})
 	s.windows.add(walletRecordID(u.Wallet, withdrawalCount), big.NewInt(1))
 }
 
 func (u *withdrawal) remove(s *State) {
 	s.withdrawals.Delete(u.id())
-	s.windows.ends.Delete(u.endID())
+	s.windows.ends.Delete(u.expiryIndexKey())
 	s.windows.add(walletRecordID(u.Wallet, withdrawalCount), big.NewInt(-1))
 }
 
@@ -163,7 +163,8 @@ func (d *decision) checkWalletWithdrawalReuse() error {
 		if !has {
 			continue
 		}
-		d.consumes = slices.DeleteFunc(slices.Clone(d.spendAfter().Consumes), func(c string) bool { return !slices.Contains(used.Consumes, c) })
+		d.consumes = slices.DeleteFunc(slices.Clone(d.spendAfterSigning().Consumes),
+			func(c string) bool { return !slices.Contains(used.Consumes, c) })
 		switch {
 		case len(d.consumes) > 0:
 			d.replacedExpiredID = used.Last

@@ -46,11 +46,11 @@ func (f Form) Name() string {
 	return string(f)
 }
 
-// Implied reports whether the form is a default, which is chosen from the type of the recipient's key when the user names no form.
-func (f Form) Implied() bool { return f == FormRSA || f == FormECDH }
+// IsDefault reports whether the form is a default, which is chosen from the type of the recipient's key when the user names no form.
+func (f Form) IsDefault() bool { return f == FormRSA || f == FormECDH }
 
-// Direct reports whether OAEP encrypts the key material itself, without a temporary AES key.
-func (f Form) Direct() bool { return f == FormOAEP || f == FormOAEPSHA1 }
+// IsDirectOAEP reports whether OAEP encrypts the key material itself, without a temporary AES key.
+func (f Form) IsDirectOAEP() bool { return f == FormOAEP || f == FormOAEPSHA1 }
 
 // UsesSHA1 reports whether the form uses RSA-OAEP with SHA-1.
 func (f Form) UsesSHA1() bool { return f == FormRSASHA1 || f == FormOAEPSHA1 }

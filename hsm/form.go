@@ -68,7 +68,7 @@ func ParseRecipient(spki []byte, form Form) (Recipient, error) {
 	if err != nil {
 		return Recipient{}, err
 	}
-	if r.form == FormRSA && (form == FormRSASHA1 || form.Direct()) {
+	if r.form == FormRSA && (form == FormRSASHA1 || form.IsDirectOAEP()) {
 		r.form = form
 	}
 	if form != "" && form != r.form {
@@ -113,7 +113,7 @@ func (r Recipient) PublicKey() []byte { return bytes.Clone(r.spki) }
 
 // Takes returns ErrInput if the recipient's form cannot carry a key of the algorithm.
 func (r Recipient) Takes(a Algorithm) error {
-	if r.form.Direct() && a.Asymmetric() {
+	if r.form.IsDirectOAEP() && a.Asymmetric() {
 		return fmt.Errorf("%w: the form %s carries only AES and HMAC keys, not %s", ErrInput, r.form.Name(), a)
 	}
 	return nil

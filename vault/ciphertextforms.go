@@ -18,9 +18,9 @@ import (
 // that Vault's API would have made. The conversion happens before authorisation, so that grants and approvals see the same use of the key
 // whichever protocol carried it. The format of a ciphertext is decided by its prefix alone.
 
-// recognise validates a ciphertext and finds its key. If the ciphertext has Vault's text form (vault:vVERSION:BASE64), recognise also
+// parseCiphertext validates a ciphertext and finds its key. If the ciphertext has Vault's text form (vault:vVERSION:BASE64), recognise also
 // decodes it. The decoded bytes are treated as plain AES-GCM (see Bare), unless they begin with Conclave's header for that key.
-func (cr *Crypto) recognise(ctx context.Context, req guard.Request, in Ciphertext) (Ciphertext, *fsm.Key, error) {
+func (cr *Crypto) parseCiphertext(ctx context.Context, req guard.Request, in Ciphertext) (Ciphertext, *fsm.Key, error) {
 	var bare *Bare
 	if version, body, ok := vaulttext.Parse(in.Bytes); ok {
 		if in.Version != 0 && in.Version != fsm.Version(version) {
@@ -61,9 +61,9 @@ func hasHeader(ciphertext []byte, id fsm.KeyID) bool {
 	return len(ciphertext) >= headerSize && header{key: [16]byte(ciphertext[1:17])}.names(id)
 }
 
-// explain adds a hint to the error of a decryption that failed verification. It guesses from the ciphertext's form which API made it, and
-// tells the caller how to pass the ciphertext and its context or associated data.
-func (c Ciphertext) explain(err error, k *fsm.Key) error {
+// addDecryptHint adds a hint to the error of a decryption that failed verification. It guesses from the ciphertext's form which API made
+// it, and tells the caller how to pass the ciphertext and its context or associated data.
+func (c Ciphertext) addDecryptHint(err error, k *fsm.Key) error {
 	if !errors.Is(err, control.ErrNotVerified) {
 		return err
 	}

@@ -157,7 +157,7 @@ func (cr *Crypto) encrypt(ctx context.Context, req guard.Request, in Plaintext) 
 // Decrypt opens a ciphertext of this key with the version that it names; of a decryption key see decryptPrivate.
 func (cr *Crypto) Decrypt(ctx context.Context, c policy.Principal, name fsm.KeyName, in Ciphertext) (Output, error) {
 	req := guard.Request{Caller: c, Op: fsm.OpDecrypt, Name: name}
-	in, record, err := cr.recognise(ctx, req, in)
+	in, record, err := cr.parseCiphertext(ctx, req, in)
 	if err != nil {
 		return Output{}, err
 	}
@@ -166,7 +166,7 @@ func (cr *Crypto) Decrypt(ctx context.Context, c policy.Principal, name fsm.KeyN
 	}
 	req.Input = in.input()
 	out, err := cr.decrypt(ctx, req, in)
-	return out, in.explain(err, record)
+	return out, in.addDecryptHint(err, record)
 }
 
 // decrypt opens for an operation: fsm.OpDecrypt, or fsm.OpRewrap, whose plaintext stays in the node.
@@ -227,7 +227,7 @@ func (cr *Crypto) orLost(err error) error {
 // Rewrap moves a ciphertext from the version that it names to another, or with 0 to the primary one: both are used in this node, and the plaintext does not leave it. From is the
 // version that it was under. The format stays. So does the context, which must be given.
 func (cr *Crypto) Rewrap(ctx context.Context, c policy.Principal, name fsm.KeyName, in Ciphertext, to fsm.Version) (out Output, from fsm.Version, err error) {
-	in, record, err := cr.recognise(ctx, guard.Request{Caller: c, Op: fsm.OpRewrap, Name: name}, in)
+	in, record, err := cr.parseCiphertext(ctx, guard.Request{Caller: c, Op: fsm.OpRewrap, Name: name}, in)
 	if err != nil {
 		return Output{}, 0, err
 	}
@@ -235,7 +235,7 @@ func (cr *Crypto) Rewrap(ctx context.Context, c policy.Principal, name fsm.KeyNa
 	given.To = to
 	opened, err := cr.decrypt(ctx, guard.Request{Caller: c, Op: fsm.OpRewrap, Name: name, Input: given}, in)
 	if err != nil {
-		return Output{}, 0, in.explain(err, record)
+		return Output{}, 0, in.addDecryptHint(err, record)
 	}
 	defer clear(opened.Bytes)
 	out, err = cr.encrypt(ctx, guard.Request{Caller: c, Op: fsm.OpEncrypt, PartOf: fsm.OpRewrap, Name: name, Input: given}, Plaintext{opened.Bytes, in.Context, in.Bare, to})

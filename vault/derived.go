@@ -25,7 +25,7 @@ type derivedUse struct {
 	info, aad []byte
 }
 
-func (cr *Crypto) derivedUse(k guard.Key, s guard.Selected, bound Context) (derivedUse, error) {
+func (cr *Crypto) newDerivedUse(k guard.Key, s guard.Selected, bound Context) (derivedUse, error) {
 	key, derives := k.(guard.Deriver)
 	if info := cr.token.Info(); !derives || !info.Derives {
 		return derivedUse{}, fmt.Errorf("%w: key %s is derived for each context, which needs a soft token with the setting fips off; "+
@@ -50,7 +50,7 @@ func (cr *Crypto) derivedUse(k guard.Key, s guard.Selected, bound Context) (deri
 }
 
 func (cr *Crypto) encryptDerived(ctx context.Context, k guard.Key, s guard.Selected, in Plaintext) ([]byte, error) {
-	use, err := cr.derivedUse(k, s, in.Context)
+	use, err := cr.newDerivedUse(k, s, in.Context)
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func (cr *Crypto) encryptDerived(ctx context.Context, k guard.Key, s guard.Selec
 }
 
 func (cr *Crypto) decryptDerived(ctx context.Context, k guard.Key, s guard.Selected, in Ciphertext) ([]byte, error) {
-	use, err := cr.derivedUse(k, s, in.Context)
+	use, err := cr.newDerivedUse(k, s, in.Context)
 	if err != nil {
 		return nil, err
 	}

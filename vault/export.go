@@ -64,7 +64,7 @@ func (ks *Keys) Export(ctx context.Context, c policy.Principal, id fsm.RequestID
 		return Exported{}, err
 	}
 	q := exportQuery{Caller: c, RequestID: id, Name: e.Name, Version: e.Version, Recipient: e.Recipient.PublicKey()}
-	if form := e.Recipient.Form(); form != "" && !form.Implied() || e.Cloud != "" || e.Destination != "" {
+	if form := e.Recipient.Form(); form != "" && !form.IsDefault() || e.Cloud != "" || e.Destination != "" {
 		q.Form, q.Cloud, q.Destination = form, e.Cloud, e.Destination
 		err := ks.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(fsm.CloudExportLevel, "an export for a cloud") })
 		if err != nil {

@@ -257,7 +257,8 @@ func (ks *Keys) Import(ctx context.Context, c policy.Principal, id fsm.RequestID
 	if err := ks.mayCreate(ctx, c, importAction, n); err != nil {
 		return fsm.Key{}, 0, err
 	}
-	made, err := ks.receive(ctx, importQuery{Caller: c, RequestID: id, Name: n.Name, Algorithm: n.Algorithm, Exportable: n.Exportable}, w)
+	made, err := ks.importKeyMaterial(ctx, importQuery{Caller: c, RequestID: id, Name: n.Name, Algorithm: n.Algorithm,
+		Exportable: n.Exportable}, w)
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
@@ -290,7 +291,8 @@ func (ks *Keys) ImportVersion(ctx context.Context, c policy.Principal, id fsm.Re
 			"or forbid its export first (%s)",
 			control.ErrInvalid, name, fsm.WhoOf(maker), suggest.Command("conclave key update %s --never-exportable", name))
 	}
-	made, err := ks.receive(ctx, importQuery{Caller: c, RequestID: id, Name: name, Algorithm: hsm.Algorithm(k.Algorithm), Next: true}, w)
+	made, err := ks.importKeyMaterial(ctx, importQuery{Caller: c, RequestID: id, Name: name, Algorithm: hsm.Algorithm(k.Algorithm),
+		Next: true}, w)
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
@@ -378,7 +380,7 @@ func (ks *Keys) spend(ctx context.Context, h *heldImport, q importQuery) (import
 		}
 		b.KeyID, b.Version, b.Exportable = string(k.ID), uint32(k.Versions[len(k.Versions)-1].Version+1), k.Exports(s.Classes().Record(k.Class))
 	}
-	ks.imports.spend(h)
+	ks.imports.markUsed(h)
 	h.request, h.asked = q.RequestID, q.digest()
 	w, err := ks.guard.ProveNew(ctx, q.Name, func() (hsm.WrappedKey, error) { return h.key.Import(ctx, b, q.Wrapped) })
 	h.key.Destroy()

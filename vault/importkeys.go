@@ -100,9 +100,9 @@ func (k *importKeys) checkRoomLocked(owner fsm.Actor) error {
 	return nil
 }
 
-// spend marks an import key as used, which makes room for a new import key. If the node now remembers more than maxOutcomes used
+// markUsed marks an import key as used, which makes room for a new import key. If the node now remembers more than maxOutcomes used
 // keys, it forgets the oldest.
-func (k *importKeys) spend(h *heldImport) {
+func (k *importKeys) markUsed(h *heldImport) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	h.used = true
@@ -150,9 +150,9 @@ func (k *importKeys) find(q importQuery, now time.Time) (*heldImport, error) {
 	return h, nil
 }
 
-// newestOpen returns the owner's newest unused import key that is open, which means not tied to a key name and algorithm. It returns the
-// zero value if there is none.
-func (k *importKeys) newestOpen(_ context.Context, owner fsm.Actor) (newest ImportKey, _ error) {
+// newestUnboundKey returns the owner's newest unused import key that is open, which means not tied to a key name and algorithm. It returns
+// the zero value if there is none.
+func (k *importKeys) newestUnboundKey(_ context.Context, owner fsm.Actor) (newest ImportKey, _ error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, h := range k.held {

@@ -89,7 +89,7 @@ func TestImportKeysAreBounded(t *testing.T) {
 		if err := keys.put(h); err != nil {
 			t.Fatal(err)
 		}
-		keys.spend(h)
+		keys.markUsed(h)
 	}
 	if keys.held["n1/used/4"] != nil || keys.held["n1/used/5"] == nil || keys.held["n1/more"] == nil || len(keys.held) != maxOutcomes+1 {
 		t.Errorf("%d are held", len(keys.held))

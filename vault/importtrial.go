@@ -12,15 +12,15 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 )
 
-// receive unwraps a client's key material, and returns it in the form that the catalog stores. It also tries the key on the other nodes.
-// Every import of a private or secret key goes through receive.
-func (ks *Keys) receive(ctx context.Context, q importQuery, w Wrapped) (imported, error) {
+// importKeyMaterial unwraps a client's key material, and returns it in the form that the catalog stores. It also tries the key on the other
+// nodes. Every import of a private or secret key goes through receive.
+func (ks *Keys) importKeyMaterial(ctx context.Context, q importQuery, w Wrapped) (imported, error) {
 	q.ImportKey, q.Wrapped, q.Form = w.ImportKey, w.Bytes, w.Form
 	made, err := ks.askHolder(ctx, q)
 	if err != nil || made.storedIn(ks.plane.State(), q.Name) { // the key is already stored, so this request is a repetition
 		return made, err
 	}
-	warnings, err := ks.tryOnOthers(ctx, made, q.Algorithm)
+	warnings, err := ks.checkOnOtherNodes(ctx, made, q.Algorithm)
 	for _, warning := range warnings { // logged too, because some clients show no warnings
 		ks.plane.Logger.Warn("a key to be imported was not tried on every node", "key", q.Name, "err", warning)
 	}
@@ -30,9 +30,10 @@ func (ks *Keys) receive(ctx context.Context, q importQuery, w Wrapped) (imported
 	return made, err
 }
 
-// tryOnOthers checks that the other nodes can open a key that one node has imported, because HSMs differ in the keys that they accept. It
-// fails only if a node rejects the key. A node that is unable to try only causes a warning, so that an outage does not block imports.
-func (ks *Keys) tryOnOthers(ctx context.Context, made imported, alg hsm.Algorithm) (warnings []string, err error) {
+// checkOnOtherNodes checks that the other nodes can open a key that one node has imported, because HSMs differ in the keys that they
+// accept. It fails only if a node rejects the key. A node that is unable to try only causes a warning, so that an outage does not block
+// imports.
+func (ks *Keys) checkOnOtherNodes(ctx context.Context, made imported, alg hsm.Algorithm) (warnings []string, err error) {
 	m := made.Material
 	key := hsm.WrappedKey{Blob: m.Blob, MAC: m.MAC, Binding: hsm.Binding{
 		ClusterID: ks.plane.ClusterID(), KeyID: string(made.ID), Version: uint32(made.Version), Algorithm: alg,
@@ -55,7 +56,7 @@ func (ks *Keys) tryOnOthers(ctx context.Context, made imported, alg hsm.Algorith
 	})
 	for _, t := range trials {
 		if t.rejected {
-			return nil, rejectedImport(t.node, alg)
+			return nil, rejectedImportError(t.node, alg)
 		}
 		// Replace this error, because its text would wrongly advise the importing client to repeat the request.
 		if errors.Is(t.err, control.ErrOutcomeUnknown) {
@@ -69,7 +70,7 @@ func (ks *Keys) tryOnOthers(ctx context.Context, made imported, alg hsm.Algorith
 	return warnings, nil
 }
 
-func rejectedImport(by fsm.Node, alg hsm.Algorithm) error {
+func rejectedImportError(by fsm.Node, alg hsm.Algorithm) error {
 	hint := ""
 	if strings.HasPrefix(string(alg), "rsa-") {
 		hint = "; an RSA key needs two distinct primes of equal length"

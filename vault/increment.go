@@ -18,7 +18,7 @@ func (b *Backups) SaveBase(ctx context.Context, w io.Writer) (backup.Manifest, *
 	if err != nil {
 		return m, nil, err
 	}
-	return m, backup.BaseOf(s), nil
+	return m, backup.NewBase(s), nil
 }
 
 // SaveIncrement writes what has changed in this node's state since a backup.

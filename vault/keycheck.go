@@ -15,7 +15,7 @@ type Tried struct {
 	Needs   fsm.Needs
 	Key     fsm.Key
 	Index   uint64
-	// NeedsOverride explains why the key cannot be destroyed without an override (see fsm.State.NeedsOverride). It is set only for a caller
+	// NeedsOverride explains why the key cannot be destroyed without an override (see fsm.State.CheckNotInUse). It is set only for a caller
 	// who has the right to destroy the key.
 	NeedsOverride string
 }
@@ -34,13 +34,13 @@ func (ks *Keys) Check(ctx context.Context, c policy.Principal, cmd fsm.ChangeKey
 		return Tried{}, err
 	}
 	out := Tried{Refused: policy.Authorize(s, c, fsm.ActionOf(cmd), s.Concerned(cmd)), Index: s.Applied()}
-	if out.Refused == nil && s.DependsOnUses(cmd) != nil {
+	if out.Refused == nil && s.KeyWhoseUsesAffect(cmd) != nil {
 		// Ignore a node that fails to report its recent uses, as the real command does.
 		_ = ks.plane.CollectUses(ctx, cmd)
 		if s, err = ks.plane.Current(ctx); err != nil {
 			return Tried{}, err
 		}
-		if why := s.NeedsOverride(s.KeyRecord(cmd.Name), cmd.Version, ks.plane.Clock.Stamp(ctx)); why != nil {
+		if why := s.CheckNotInUse(s.KeyRecord(cmd.Name), cmd.Version, ks.plane.Clock.Stamp(ctx)); why != nil {
 			out.NeedsOverride = why.Error()
 		}
 	}

@@ -40,7 +40,7 @@ func (ks *Keys) answerPeers() {
 	control.Handle(ks.plane, kindGenerate, ks.generateNext)
 	control.HandleClient(ks.plane, kindImport, ks.importHere)
 	control.HandleClient(ks.plane, kindImportKey, ks.importKeyHere)
-	control.HandleClient(ks.plane, kindOpenKey, ks.imports.newestOpen)
+	control.HandleClient(ks.plane, kindOpenKey, ks.imports.newestUnboundKey)
 	control.HandleClient(ks.plane, kindExport, ks.exportForPeer)
 }
 
@@ -350,7 +350,7 @@ func (f KeyFilter) validate() error {
 			return fmt.Errorf("%w: %q is not a key state", control.ErrInvalid, state)
 		}
 	}
-	if err := fsm.ValidKinds(f.Kinds...); err != nil {
+	if err := fsm.CheckKindNames(f.Kinds...); err != nil {
 		return fmt.Errorf("%w: %w", control.ErrInvalid, err)
 	}
 	for _, name := range f.Algorithms {
@@ -388,7 +388,7 @@ func (f KeyFilter) owner() fsm.Who {
 }
 
 func (f KeyFilter) inState(k fsm.Key) bool {
-	for state := range k.ListedAs {
+	for state := range k.SearchableStates {
 		if among(f.States, state.String()) {
 			return true
 		}

@@ -17,7 +17,7 @@ func (ks *Keys) Mount(ctx context.Context, c policy.Principal, folder string) (*
 		return nil, 0, err
 	}
 	m := s.Mount(folder)
-	if m != nil && !seesMount(s, c, m) {
+	if m != nil && !canSeeMount(s, c, m) {
 		m = switchesOf(m)
 	}
 	return m, s.Applied(), nil
@@ -57,7 +57,7 @@ func (ks *Keys) Mounts(ctx context.Context, c policy.Principal, prefix, from str
 		return nil, "", 0, err
 	}
 	for _, m := range s.Mounts() {
-		if m.Folder < from || !strings.HasPrefix(m.Path, prefix) || !seesMount(s, c, m) {
+		if m.Folder < from || !strings.HasPrefix(m.Path, prefix) || !canSeeMount(s, c, m) {
 			continue
 		}
 		if len(page) == pageSize {
@@ -68,8 +68,8 @@ func (ks *Keys) Mounts(ctx context.Context, c policy.Principal, prefix, from str
 	return page, "", s.Applied(), nil
 }
 
-// seesMount reports whether the caller may read or create the keys of the whole folder.
-func seesMount(s *fsm.State, c policy.Principal, m *fsm.Mount) bool {
+// canSeeMount reports whether the caller may read or create the keys of the whole folder.
+func canSeeMount(s *fsm.State, c policy.Principal, m *fsm.Mount) bool {
 	on := fsm.Resource{Name: fsm.KeyName(m.Folder), Class: fsm.ClassStandard}
 	return policy.Authorize(s, c, fsm.ReadKey, on) == nil || policy.Authorize(s, c, fsm.ActionOf(fsm.CreateKey{}), on) == nil
 }

@@ -35,9 +35,9 @@ func (o *outages) watch(s *fsm.State, now fsm.Time) {
 	}
 }
 
-// last returns the most recent long period without an entry in the Raft log. It also returns true if that period was an outage that this
-// process has not reported yet.
-func (o *outages) last(s *fsm.State, now fsm.Time) (fsm.Silence, bool) {
+// lastSilence returns the most recent long period without an entry in the Raft log. It also returns true if that period was an outage that
+// this process has not reported yet.
+func (o *outages) lastSilence(s *fsm.State, now fsm.Time) (fsm.Silence, bool) {
 	silence := s.LastSilence(now)
 	return silence, silence.From.After(o.reported) && silence.From.Before(o.down)
 }
@@ -46,7 +46,7 @@ func (o *outages) last(s *fsm.State, now fsm.Time) (fsm.Silence, bool) {
 // relying parties can fetch them. Nobody could fetch them during the outage, so their waiting time starts again. The leader calls report
 // before it activates any such version.
 func (o *outages) report(ctx context.Context, plane *control.Plane) error {
-	silence, unreported := o.last(plane.State(), plane.Clock.Stamp(ctx))
+	silence, unreported := o.lastSilence(plane.State(), plane.Clock.Stamp(ctx))
 	if !unreported {
 		return nil
 	}

@@ -33,17 +33,17 @@ type ownSecrets struct {
 
 // Seal implements identity.Secrets.
 func (o ownSecrets) Seal(ctx context.Context, purpose string, secret []byte) ([]byte, error) {
-	if err := o.keys.makeOwn(ctx, o.kind.name); err != nil {
+	if err := o.keys.ensureInternalKey(ctx, o.kind.name); err != nil {
 		return nil, err
 	}
-	sealed, err := o.crypto.encrypt(withoutExit(ctx), o.request(o.kind.seal),
+	sealed, err := o.crypto.encrypt(withoutGuardExit(ctx), o.request(o.kind.seal),
 		Plaintext{Bytes: secret, Context: Context{o.kind.label: purpose}})
 	return sealed.Bytes, err
 }
 
 // Open implements identity.Secrets.
 func (o ownSecrets) Open(ctx context.Context, purpose string, sealed []byte) ([]byte, error) {
-	secret, err := o.crypto.decrypt(withoutExit(ctx), o.request(o.kind.open),
+	secret, err := o.crypto.decrypt(withoutGuardExit(ctx), o.request(o.kind.open),
 		Ciphertext{Bytes: sealed, Context: Context{o.kind.label: purpose}})
 	return secret.Bytes, err
 }
@@ -52,14 +52,14 @@ func (o ownSecrets) request(op fsm.Action) guard.Request {
 	return guard.Request{Caller: o.keys.plane.Self(o.keys.plane.State()), Op: op, Name: o.kind.name}
 }
 
-// withoutExit returns a context for a key operation whose result stays inside the node. It hides the request's guard.Exit, so that the
+// withoutGuardExit returns a context for a key operation whose result stays inside the node. It hides the request's guard.Exit, so that the
 // guard does not treat the result as one that is sent over the client's connection.
-func withoutExit(ctx context.Context) context.Context {
+func withoutGuardExit(ctx context.Context) context.Context {
 	return context.WithValue(ctx, guard.ExitKey, false)
 }
 
-// makeOwn creates one of the AES keys that the cluster uses for its own secrets, unless the key already exists.
-func (ks *Keys) makeOwn(ctx context.Context, name fsm.KeyName) error {
+// ensureInternalKey creates one of the AES keys that the cluster uses for its own secrets, unless the key already exists.
+func (ks *Keys) ensureInternalKey(ctx context.Context, name fsm.KeyName) error {
 	if ks.plane.State().KeyRecord(name) != nil {
 		return nil
 	}

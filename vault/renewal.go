@@ -17,7 +17,7 @@ const (
 	kindPublishes = "publishes-crl"
 )
 
-func (sc *scheduler) answerPeers() {
+func (sc *scheduler) registerPeerHandlers() {
 	control.Handle(sc.plane, kindRenew, sc.certifySuccessor)
 	control.Handle(sc.plane, kindPublishes, sc.checkPublishesCRL)
 }
@@ -56,7 +56,7 @@ func (sc *scheduler) checkMayRenew(ctx context.Context, s *fsm.State, d fsm.Due)
 	if k == nil || k.Renewal == nil {
 		return fmt.Errorf("%w: %s has no standing order", guard.ErrNotFound, d.Subject)
 	}
-	_, _, err := policy.Renewer(s, k, sc.plane.Clock.Stamp(ctx))
+	_, _, err := policy.AuthorizeRenewal(s, k, sc.plane.Clock.Stamp(ctx))
 	return err
 }
 
@@ -65,7 +65,7 @@ func (sc *scheduler) checkMayRenew(ctx context.Context, s *fsm.State, d fsm.Due)
 func (sc *scheduler) checkMayTakeOver(ctx context.Context, s *fsm.State, d fsm.Due) error {
 	k := s.KeyRecord(fsm.KeyName(d.Subject))
 	next, certified := s.Issuers().Of(fsm.KeyName(d.Subject)).Chain(d.Version)
-	if k == nil || !certified || k.SwitchAt(d.Version).IsZero() {
+	if k == nil || !certified || k.StartsIssuingAt(d.Version).IsZero() {
 		return nil
 	}
 	if why := policy.SwitchObstacle(s, k, next); why != "" {

@@ -106,7 +106,7 @@ func (sc *scheduler) executeDue(ctx context.Context) bool {
 	if !sc.plane.Leads() {
 		return false
 	}
-	if _, unreported := sc.outages.last(sc.plane.State(), now); !unreported && !sc.anythingDue(now.Add(control.ClockTolerance)) {
+	if _, unreported := sc.outages.lastSilence(sc.plane.State(), now); !unreported && !sc.anythingDue(now.Add(control.ClockTolerance)) {
 		return false
 	}
 	if sc.plane.ReadyToLead(ctx) != nil || sc.plane.Clock.Fit(ctx) != nil || sc.outages.report(ctx, sc.plane) != nil {

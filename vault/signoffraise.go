@@ -8,13 +8,14 @@ import (
 	"github.com/conclave-vault/conclave/vault/control"
 )
 
-// beforeRaise prepares the cluster for a raise of its feature level. It is safe to repeat. If it fails, the level is not raised.
+// prepareFeatureLevelRaise prepares the cluster for a raise of its feature level. It is safe to repeat. If it fails, the level is not
+// raised.
 //
 // Only the raise to fsm.KeptLevel needs preparation. A sign-off states that a key version is no longer needed, and is withdrawn if the
 // version is then used. Below that level, a second sign-off erases the withdrawal from the state, so only the lifecycle log still shows
 // that the version was needed. Apply cannot read that log. This node therefore finds such sign-offs and withdraws them, and the raise then
 // marks their versions as kept.
-func (v *Vault) beforeRaise(ctx context.Context, level uint32) error {
+func (v *Vault) prepareFeatureLevelRaise(ctx context.Context, level uint32) error {
 	s, err := v.Control.Current(ctx)
 	if err != nil || level != fsm.KeptLevel || s.FeatureLevel() != level-1 {
 		return err

@@ -223,9 +223,9 @@ func New(cfg Config) (*Vault, error) {
 	v.Members = members.New(members.Config{
 		Control: v.Control, Seal: v.Seal, Version: cfg.Version, ClusterAddr: cfg.ClusterAddr, APIAddr: cfg.APIAddr, GossipAddr: cfg.GossipAddr, Token: cfg.Token, Backups: cfg.Backups,
 		UsageTrouble: cfg.LogsTrouble, SyslogTrouble: cfg.SyslogTrouble, Alerts: cfg.Alerts,
-		AnchorTrouble: v.Uses.AnchorTrouble,
+		AnchorTrouble: v.Uses.LostRecordsWarning,
 		TangAddr:      cfg.TangAddr,
-		BeforeRaise:   v.beforeRaise,
+		BeforeRaise:   v.prepareFeatureLevelRaise,
 		CheckHost:     cfg.CheckHost,
 		Calls:         v.Calls,
 		Replicas:      v.Replicas,
@@ -266,7 +266,7 @@ func New(cfg Config) (*Vault, error) {
 		identity: identity, apiNames: cfg.APINames, plane: v.Control, keys: v.Keys, guard: g, seal: v.Seal, passing: cfg.Passing,
 	}
 	v.Keys.answerPeers()
-	v.due.answerPeers()
+	v.due.registerPeerHandlers()
 	v.Authority.answerPeers()
 	return v, nil
 }
@@ -292,7 +292,7 @@ func (v *Vault) Run(ctx context.Context) error {
 
 // Integrity returns what this node's checks of keys have found: see guard.Guard's Damaged and Fault.
 func (v *Vault) Integrity() (damaged []guard.DamagedVersion, fault string) {
-	return v.Crypto.guard.Damaged(), v.Crypto.guard.Fault()
+	return v.Crypto.guard.DamagedVersions(), v.Crypto.guard.Fault()
 }
 
 // react has every part start what a state demands. It never blocks.

@@ -30,7 +30,7 @@ func (ks *Keys) CreateWallet(
 	}
 	made := imported{ID: newKeyID()}
 	if imports {
-		made, err = ks.receive(ctx, importQuery{Caller: c, RequestID: id, Name: n.Name, Algorithm: n.Algorithm}, w)
+		made, err = ks.importKeyMaterial(ctx, importQuery{Caller: c, RequestID: id, Name: n.Name, Algorithm: n.Algorithm}, w)
 	} else {
 		made.Material, err = ks.generate(ctx, n.Name, hsm.Binding{KeyID: string(made.ID), Version: 1, Algorithm: n.Algorithm}, false)
 	}

@@ -34,7 +34,7 @@ type line struct {
 	queue []*packet
 	// turn is the position in the sending order (see enqueue) of the packet that most recently left the queue.
 	turn    int64
-	mtu     int  // larger packets are dropped (see DropOver); zero means no limit
+	mtu     int  // larger packets are dropped (see DropPacketsOver); zero means no limit
 	noDials bool // true if new connections cannot be opened (see DropDials)
 }
 
@@ -51,11 +51,11 @@ func (n *Network) Delay(from, to string, d time.Duration) {
 	n.change(func() { n.line(link{from, to}).delay = d })
 }
 
-// Lose simulates packet loss from one host to another. share is the fraction of packets lost, at least 0 and below 1, and randomSeed
-// determines which packets are lost. As with TCP, a lost packet arrives late and holds up the rest of its connection. It is sent again
-// after a round trip plus 200 ms, and that wait doubles with each further loss. The simulation has no congestion window, so loss costs less
-// throughput than on a real link.
-func (n *Network) Lose(from, to string, share float64, randomSeed uint64) {
+// SetPacketLoss simulates packet loss from one host to another. share is the fraction of packets lost, at least 0 and below 1, and
+// randomSeed determines which packets are lost. As with TCP, a lost packet arrives late and holds up the rest of its connection. It is sent
+// again after a round trip plus 200 ms, and that wait doubles with each further loss. The simulation has no congestion window, so loss
+// costs less throughput than on a real link.
+func (n *Network) SetPacketLoss(from, to string, share float64, randomSeed uint64) {
 	if share < 0 || share >= 1 {
 		panic(fmt.Sprintf("clustertest: a loss of %v; use Cut for a link that loses everything", share))
 	}
@@ -71,9 +71,9 @@ func (n *Network) Limit(from, to string, bitsPerSecond int64) {
 	n.change(func() { n.line(link{from, to}).bitsPerSecond = bitsPerSecond })
 }
 
-// DropOver drops all packets larger than mtu bytes from one host to another, until Heal is called. As with TCP, a dropped packet holds up
-// the rest of its connection. Connections that make only small writes keep working.
-func (n *Network) DropOver(from, to string, mtu int) {
+// DropPacketsOver drops all packets larger than mtu bytes from one host to another, until Heal is called. As with TCP, a dropped packet
+// holds up the rest of its connection. Connections that make only small writes keep working.
+func (n *Network) DropPacketsOver(from, to string, mtu int) {
 	n.change(func() { n.line(link{from, to}).mtu = mtu })
 }
 

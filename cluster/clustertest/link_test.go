@@ -82,7 +82,7 @@ func TestLossDelaysByRetransmission(t *testing.T) {
 	run := func(by uint64) (took []time.Duration) {
 		inSites(t, func(t *testing.T, n *clustertest.Network) {
 			a, b := connect(t, n, "a", "b")
-			n.Lose("a", "b", 0.2, by)
+			n.SetPacketLoss("a", "b", 0.2, by)
 			for range 2000 {
 				took = append(took, carry(t, a, b, []byte{1}))
 			}

@@ -14,5 +14,5 @@
 //
 // Locks: Holder and Table are safe for concurrent use; each has one mutex and calls nothing of ours while holding it, except
 // the functions passed to Holder.Renew, Holder.Install, Holder.Incumbent, Table.Renew, Table.Withhold, Table.Incumbents and
-// Table.Lengths, which must not call back. Watch and Peers have no lock.
+// Table.SetLengths, which must not call back. Watch and Peers have no lock.
 package lease

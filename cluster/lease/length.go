@@ -33,20 +33,20 @@ type Lengths struct {
 	ShortTerm uint64
 }
 
-// Lengths tells a new table how to choose the length of its grants. Call it before the table's first use. Without this
+// SetLengths tells a new table how to choose the length of its grants. Call it before the table's first use. Without this
 // call, the table knows only short leases.
-func (t *Table) Lengths(l Lengths) {
+func (t *Table) SetLengths(l Lengths) {
 	t.lengths = l
 	// Assume that long leases exist unless they can be ruled out. If the state records no length, that takes a promise from the leader of
 	// the immediately preceding term. A promise from an older term is not enough, because another leader may have granted long leases
 	// since.
 	if state := l.State(); state != Short && (state != Unrecorded || l.ShortTerm+1 != t.term) {
-		t.inheritLong()
+		t.assumeLongLeasesExist()
 	}
 }
 
-// inheritLong assumes that any node may hold a long lease from an earlier leader, of which this table has no record.
-func (t *Table) inheritLong() {
+// assumeLongLeasesExist assumes that any node may hold a long lease from an earlier leader, of which this table has no record.
+func (t *Table) assumeLongLeasesExist() {
 	t.earlier = t.cfg.Of(Long)
 	t.longUntil = max(t.longUntil, t.sinceElection()[Serving])
 }

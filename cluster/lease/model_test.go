@@ -420,7 +420,7 @@ func (p *process) apply(index uint64) {
 			p.table = NewTable(p.m.cfg, p, p.leading, p.elected, names(len(p.m.nodes)))
 			p.leader = p
 			p.table.Confine(func() uint64 { return p.disk.term })
-			p.table.Lengths(p.lengths())
+			p.table.SetLengths(p.lengths())
 			p.table.Incumbents(func(node string) (string, uint64) {
 				var id int
 				_, _ = fmt.Sscanf(node, "n%d", &id)

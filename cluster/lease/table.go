@@ -352,7 +352,7 @@ func (t *Table) Distrust() {
 	defer t.mu.Unlock()
 	t.elected = t.clock.Now()
 	if t.longUntil >= 0 {
-		t.inheritLong()
+		t.assumeLongLeasesExist()
 	}
 	for _, s := range t.nodes {
 		s.evidence, s.before = false, t.sinceElection()

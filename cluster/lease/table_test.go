@@ -630,7 +630,7 @@ func TestTheTermIsReadAfterTheState(t *testing.T) {
 			b := newBoard(t, "n1")
 			var term, afterRead uint64 = 2, 2
 			b.table.Confine(func() uint64 { return term })
-			b.table.Lengths(lease.Lengths{State: func() lease.Length { term = afterRead; return lease.Shortening }})
+			b.table.SetLengths(lease.Lengths{State: func() lease.Length { term = afterRead; return lease.Shortening }})
 			b.table.Incumbents(func(string) (string, uint64) { term = afterRead; return "", 0 })
 			b.clock.now += time.Minute
 			b.settle(1, "n1")

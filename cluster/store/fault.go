@@ -100,7 +100,7 @@ func (f *Fault) refusable(leave space.Share, doing string, do func() error) erro
 		return err
 	}
 	err := f.write(leave, do)
-	if err == nil || space.Full(err) || descriptors.Exhausted(err) {
+	if err == nil || space.Full(err) || descriptors.IsExhausted(err) {
 		return err
 	}
 	return f.trip(doing, err)

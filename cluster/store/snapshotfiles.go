@@ -49,7 +49,7 @@ func OpenSnapshots(dataDir string, retain int, sealer Sealer, log hclog.Logger, 
 			continue
 		}
 		why := s.check(e.Name(), sealer)
-		if errors.Is(why, errUnopened) || descriptors.Exhausted(why) {
+		if errors.Is(why, errUnopened) || descriptors.IsExhausted(why) {
 			return nil, why
 		}
 		if why != nil {

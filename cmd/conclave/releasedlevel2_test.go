@@ -71,7 +71,7 @@ func (s *shell) backupState() *fsm.State {
 	}
 	secret, err := ceremony.Combine(shares, m.Master.Commitments, int(m.Master.Threshold))
 	s.check(err)
-	key, err := ceremony.BackupKey(secret, m.Cluster, m.Master.Generation, m.Master.PostQuantum())
+	key, err := ceremony.BackupKey(secret, m.Cluster, m.Master.Generation, m.Master.IsPostQuantum())
 	s.check(err)
 	content, err := file.Content(key)
 	s.check(err)

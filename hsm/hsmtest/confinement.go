@@ -10,8 +10,8 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keywrap"
 )
 
-// testImportProvesThePair checks that a token refuses to import a private key with the wrong public key or the wrong algorithm.
-func testImportProvesThePair(t *testing.T, r *rig) {
+// testImportRefusesMismatch checks that a token refuses to import a private key with the wrong public key or the wrong algorithm.
+func testImportRefusesMismatch(t *testing.T, r *rig) {
 	form := r.forms(t)[0]
 	material, k := r.materialOf(t, hsm.ECDSAP256)
 	_, other := r.materialOf(t, hsm.ECDSAP256)
@@ -36,10 +36,10 @@ func testImportProvesThePair(t *testing.T, r *rig) {
 	}
 }
 
-// testNothingElseLeaves checks that a non-exportable key cannot be turned into a key that the token exports. It applies every sequence of
-// up to four calls that take a wrapped key, and tries to export the result after each call. The test has the bind key, which authenticates
-// a key's attributes, so it can forge any binding.
-func testNothingElseLeaves(t *testing.T, r *rig) {
+// testNonExportableStaysInside checks that a non-exportable key cannot be turned into a key that the token exports. It applies every
+// sequence of up to four calls that take a wrapped key, and tries to export the result after each call. The test has the bind key, which
+// authenticates a key's attributes, so it can forge any binding.
+func testNonExportableStaysInside(t *testing.T, r *rig) {
 	form := r.forms(t)[0]
 	to, _ := recipientOf(t, form)
 	rewrapper, can := r.token.(hsm.Rewrapper)

@@ -41,7 +41,7 @@ func testExportForms(t *testing.T, r *rig) {
 			case err != nil && wrapped != nil:
 				t.Errorf("%s: material is returned with the error %v", what, err)
 			case lacks(err):
-			case form.Direct() && alg.Asymmetric():
+			case form.IsDirectOAEP() && alg.Asymmetric():
 				is(t, what, err, hsm.ErrInput)
 			case err != nil:
 				t.Errorf("%s: %v", what, err)

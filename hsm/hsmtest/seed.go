@@ -8,7 +8,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 )
 
-func derivedBy(t *testing.T, token hsm.Token, label string) []byte {
+func deriveFromSeed(t *testing.T, token hsm.Token, label string) []byte {
 	t.Helper()
 	derived, err := token.FromSeed(label)
 	if err != nil || len(derived) != 32 {
@@ -39,19 +39,19 @@ func testSeed(t *testing.T, open Factory) {
 		for i := range seen {
 			callers.Go(func() {
 				is(t, "making the seed", token.MakeSeed(original), nil)
-				seen[i] = derivedBy(t, token, "a")
+				seen[i] = deriveFromSeed(t, token, "a")
 			})
 		}
 		callers.Wait()
 		is(t, "making it again", token.MakeSeed(!original), nil)
 		wantSeedOriginal(t, token, original)
-		derived := derivedBy(t, token, "a")
+		derived := deriveFromSeed(t, token, "a")
 		for _, one := range seen {
 			if !bytes.Equal(one, derived) {
 				t.Error("the seed was replaced")
 			}
 		}
-		if bytes.Equal(derived, derivedBy(t, token, "b")) || bytes.Equal(derived, ofOther) {
+		if bytes.Equal(derived, deriveFromSeed(t, token, "b")) || bytes.Equal(derived, ofOther) {
 			t.Error("two labels or two tokens derive the same bytes")
 		}
 		ofOther = derived
@@ -79,7 +79,7 @@ func RunSeed(t *testing.T, open func() (hsm.Token, error)) {
 		}
 		is(t, "the step", step(token), nil)
 		wantSeedOriginal(t, token, true)
-		if got := derivedBy(t, token, "a"); want == nil {
+		if got := deriveFromSeed(t, token, "a"); want == nil {
 			want = got
 		} else if !bytes.Equal(got, want) {
 			t.Errorf("step %d changed the seed", i)

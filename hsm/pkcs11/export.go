@@ -30,7 +30,7 @@ const nameOutbound = "the outbound key"
 // master, and removes it.
 func outboundTag(tag []byte) []byte { return slices.Concat(tag, []byte("outbound")) }
 
-func (s *session) createOutbound(m *hsm.Master, tag []byte, keep bool) error {
+func (s *session) createOutboundKey(m *hsm.Master, tag []byte, keep bool) error {
 	opening, release := nested(p11.CKA_UNWRAP_TEMPLATE, rewrapTemplate())
 	defer release()
 	t := masterTemplate(labelExport, outboundTag(tag), keep, p11.CKK_AES).with(usage(p11.CKA_UNWRAP)...).with(s.link.pad.only(), opening)
@@ -49,8 +49,8 @@ func (s *session) createOutbound(m *hsm.Master, tag []byte, keep bool) error {
 	return nil
 }
 
-// adoptOutbound sets s.outbound to the outbound key that is stored on the device with the master, if there is such a key.
-func (s *session) adoptOutbound(h p11.SessionHandle, tag []byte) error {
+// loadOutboundKey sets s.outbound to the outbound key that is stored on the device with the master, if there is such a key.
+func (s *session) loadOutboundKey(h p11.SessionHandle, tag []byte) error {
 	found, err := s.token.module.search(h, masterSearch(labelExport).with(attr(p11.CKA_ID, outboundTag(tag))))
 	if err == nil && len(found) == 1 {
 		s.outbound = found[0]
@@ -85,8 +85,8 @@ func (t *Token) Export(ctx context.Context, k hsm.WrappedKey, to hsm.Recipient) 
 	var wrapped []byte
 	// Closing this short-lived session destroys the export's temporary objects, whether or not the export succeeds.
 	err = s.link.administrative(func(w p11.SessionHandle) error {
-		return s.link.withRoom(w, func(w p11.SessionHandle) (err error) {
-			wrapped, err = s.wrapOut(w, a, k.Blob, exportWrapping{to.RSA(), hash, to.Form().Direct()})
+		return s.link.retryWithEviction(w, func(w p11.SessionHandle) (err error) {
+			wrapped, err = s.wrapForRecipient(w, a, k.Blob, exportWrapping{to.RSA(), hash, to.Form().IsDirectOAEP()})
 			return err
 		})
 	})
@@ -106,8 +106,8 @@ func (s *session) exportHash(a *algorithm, to hsm.Recipient) (hash oaepHash, err
 	if err := to.Takes(a.id); err != nil {
 		return hash, err
 	}
-	formOf := oaepHash.withAES
-	if form.Direct() {
+	formOf := oaepHash.formWithAES
+	if form.IsDirectOAEP() {
 		formOf = oaepHash.direct
 	}
 	if hash, err = s.token.oaep.out.findAmong(formOf, form); err == nil && s.outbound == 0 {
@@ -126,9 +126,9 @@ type exportWrapping struct {
 	direct bool // OAEP encrypts the key itself, without a temporary AES key
 }
 
-// wrapOut exports a key inside the device. It unwraps blob, which is wrapped under the master key wrap-export, and wraps the key again for
-// the recipient's public key.
-func (s *session) wrapOut(w p11.SessionHandle, a *algorithm, blob []byte, to exportWrapping) (wrapped []byte, err error) {
+// wrapForRecipient exports a key inside the device. It unwraps blob, which is wrapped under the master key wrap-export, and wraps the key
+// again for the recipient's public key.
+func (s *session) wrapForRecipient(w p11.SessionHandle, a *algorithm, blob []byte, to exportWrapping) (wrapped []byte, err error) {
 	m, pad := s.token.module, s.link.pad
 	var object, recipient, kek p11.ObjectHandle
 	defer func() { err = errors.Join(err, m.destroyTransit(w, object, recipient, kek)) }()

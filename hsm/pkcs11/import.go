@@ -46,7 +46,7 @@ func (i *importSession) with(l *link, f func(p11.SessionHandle) error) (err erro
 			return err
 		}
 	}
-	return l.withRoom(i.handle, f)
+	return l.retryWithEviction(i.handle, f)
 }
 
 func (i *importSession) close(l *link) {

@@ -246,7 +246,7 @@ func (s *session) adoptKept(h p11.SessionHandle, tag []byte) error {
 		}
 		*object = found[0]
 	}
-	return s.adoptOutbound(h, tag)
+	return s.loadOutboundKey(h, tag)
 }
 
 // verifyRecord: cluster, generation and index of the unsealing are as they were written under this master.

@@ -52,7 +52,7 @@ func (l *link) learn() error {
 			err := l.isRFC5649(w, candidate)
 			if err == nil {
 				l.pad = candidate
-				return l.learnGCM(w)
+				return l.probeGCM(w)
 			}
 			if isTransient(err) {
 				return err

@@ -45,7 +45,7 @@ type link struct {
 func (t *Token) newLink(found slotOf) *link {
 	l := &link{token: t, slot: found.id, pad: keyWraps[0], iv: ivRules[0], calls: newWatch()}
 	l.pool = newPool(workers(t.opt.Sessions, found.token), l.openSession, l.closeSession, l.tellShrunk, l.calls)
-	l.pool.run = l.withRoom
+	l.pool.run = l.retryWithEviction
 	l.Session = drain.NewSession(l.close)
 	return l
 }
@@ -81,7 +81,7 @@ func (l *link) close() {
 func (l *link) openSession() (p11.SessionHandle, error) {
 	defer l.calls.leave(l.calls.enter())
 	var s p11.SessionHandle
-	err := l.withRoom(noSession, func(p11.SessionHandle) (err error) {
+	err := l.retryWithEviction(noSession, func(p11.SessionHandle) (err error) {
 		s, err = l.token.module.ctx.OpenSession(l.slot, p11.CKF_SERIAL_SESSION|p11.CKF_RW_SESSION)
 		return check("C_OpenSession", err)
 	})

@@ -90,7 +90,7 @@ func (s *session) createMasters(m *hsm.Master, tag []byte, keep bool) error {
 	if err := s.load(s.link, m, masterLabels(), wrapping, tag, keep, s.own); err != nil {
 		return err
 	}
-	return s.createOutbound(m, tag, keep)
+	return s.createOutboundKey(m, tag, keep)
 }
 
 // newCanary is made in Go, so that device and Go check each other.

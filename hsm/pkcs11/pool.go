@@ -28,7 +28,7 @@ type pool struct {
 	shrunk func(sessions int32, err error) // told when the device refused a session
 	calls  *watch
 
-	run func(p11.SessionHandle, func(p11.SessionHandle) error) error // runs a borrower's function: link.withRoom
+	run func(p11.SessionHandle, func(p11.SessionHandle) error) error // runs a borrower's function: link.retryWithEviction
 }
 
 func newPool(size int, open func() (p11.SessionHandle, error), closeSession func(p11.SessionHandle), shrunk func(int32, error), calls *watch) *pool {

@@ -31,9 +31,9 @@ type gcmTrial struct {
 	block cipher.Block
 }
 
-// learnGCM finds out how the device handles the IV of AES-GCM. When the token is first opened, it also measures the largest inputs that the
+// probeGCM finds out how the device handles the IV of AES-GCM. When the token is first opened, it also measures the largest inputs that the
 // device accepts.
-func (l *link) learnGCM(w p11.SessionHandle) (err error) {
+func (l *link) probeGCM(w p11.SessionHandle) (err error) {
 	t, value := l.token, make([]byte, keySize)
 	defer clear(value)
 	_, _ = rand.Read(value) // rand.Read never fails
@@ -46,7 +46,7 @@ func (l *link) learnGCM(w p11.SessionHandle) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, t.module.destroyTransit(w, g.key)) }()
-	if err := g.findRule(); err != nil {
+	if err := g.findIVRule(); err != nil {
 		return err
 	}
 	if err := g.checkDecryption(nonceSize); err != nil {
@@ -66,7 +66,7 @@ func (l *link) learnGCM(w p11.SessionHandle) (err error) {
 	return nil
 }
 
-func (g gcmTrial) findRule() error {
+func (g gcmTrial) findIVRule() error {
 	var refusals faults
 	for _, g.iv = range ivRules {
 		err := g.administrative(g.checkEncryption)

@@ -36,8 +36,8 @@ func (trials oaepTrials) forms(formOf func(oaepHash) hsm.Form) []string {
 	return forms
 }
 
-// withAES returns the form in which OAEP with this hash encrypts a temporary AES key.
-func (h oaepHash) withAES() hsm.Form { return h.form }
+// formWithAES returns the form in which OAEP with this hash encrypts a temporary AES key.
+func (h oaepHash) formWithAES() hsm.Form { return h.form }
 
 // direct returns the form in which OAEP with this hash encrypts the secret itself.
 func (h oaepHash) direct() hsm.Form {
@@ -50,7 +50,7 @@ func (h oaepHash) direct() hsm.Form {
 // find returns the OAEP hash of the given wrapping form, if that form works on the device. If form is empty, it returns the best hash that
 // works. Otherwise the error says what the device lacks, and names a form that does work, if any.
 func (trials oaepTrials) find(form hsm.Form) (oaepHash, error) {
-	return trials.findAmong(oaepHash.withAES, form)
+	return trials.findAmong(oaepHash.formWithAES, form)
 }
 
 func (trials oaepTrials) findAmong(formOf func(oaepHash) hsm.Form, form hsm.Form) (oaepHash, error) {
@@ -177,7 +177,7 @@ func (t oaepTrial) tryImport(w p11.SessionHandle, pair *importPair) error {
 
 // tryExport checks that the device exports the secret in a form that Go can unwrap.
 func (t oaepTrial) tryExport(w p11.SessionHandle, hash oaepHash) error {
-	wrapped, err := t.wrapOut(w, t.algorithm, t.blob, exportWrapping{public: &t.recipient.PublicKey, oaep: hash})
+	wrapped, err := t.wrapForRecipient(w, t.algorithm, t.blob, exportWrapping{public: &t.recipient.PublicKey, oaep: hash})
 	if err != nil {
 		return err
 	}

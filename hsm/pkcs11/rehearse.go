@@ -32,8 +32,8 @@ func (t *Token) Rehearse(ctx context.Context, persistent bool) (Findings, error)
 		Firmware: fmt.Sprintf("%d.%d", info.FirmwareVersion.Major, info.FirmwareVersion.Minor),
 		KeyWrap:  l.pad.name, SecretImport: "C_CreateObject", IV: l.iv.name, OpensLongIV: l.noLongNonce == nil, ExchangeKey: "device",
 		MaxBytes: cmp.Or(t.info.GCM.Limit, hsm.MaxMessage+hsm.MaxAAD), MaxAADBytes: cmp.Or(t.info.GCM.AADLimit, hsm.MaxAAD),
-		ImportForms: t.oaep.in.forms(oaepHash.withAES),
-		ExportForms: append(t.oaep.out.forms(oaepHash.withAES), t.oaep.out.forms(oaepHash.direct)...),
+		ImportForms: t.oaep.in.forms(oaepHash.formWithAES),
+		ExportForms: append(t.oaep.out.forms(oaepHash.formWithAES), t.oaep.out.forms(oaepHash.direct)...),
 	}
 	if l.importPair != nil {
 		f.SecretImport = "CKM_RSA_PKCS_OAEP with " + l.importPair.oaep.name

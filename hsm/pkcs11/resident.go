@@ -126,26 +126,26 @@ func (all *residents) evict(w p11.SessionHandle, try int) (evicted int) {
 }
 
 const (
-	// noSession is passed to withRoom by a caller that has no session.
+	// noSession is passed to retryWithEviction by a caller that has no session.
 	noSession p11.SessionHandle = 0
-	// roomTries and roomWait bound the retries of withRoom. If no object can be evicted, an operation waits about a second in total for
-	// other operations to finish.
+	// roomTries and roomWait bound the retries of retryWithEviction. If no object can be evicted, an operation waits about a second in total
+	// for other operations to finish.
 	roomTries = 16
 	roomWait  = 100 * time.Millisecond
 )
 
 var errFull = fmt.Errorf("%w: it is out of memory; lower hsm.pkcs11.sessions, or remove other objects from it", hsm.ErrDevice)
 
-// withRoom runs f on the session w. While the device reports that it is out of memory, withRoom evicts idle keys and runs f again. f must
-// therefore leave no objects behind when it fails. withRoom returns errFull if eviction does not help.
-func (l *link) withRoom(w p11.SessionHandle, f func(p11.SessionHandle) error) error {
+// retryWithEviction runs f on the session w. While the device reports that it is out of memory, retryWithEviction evicts idle keys and runs
+// f again. f must therefore leave no objects behind when it fails. retryWithEviction returns errFull if eviction does not help.
+func (l *link) retryWithEviction(w p11.SessionHandle, f func(p11.SessionHandle) error) error {
 	for try := 0; ; try++ {
 		err := f(w)
 		switch {
 		case err == nil || classOf(err) != full:
 			return err
 		case try == roomTries:
-			// The device's error is formatted with %v and not wrapped, so that an enclosing withRoom does not retry again.
+			// The device's error is formatted with %v and not wrapped, so that an enclosing retryWithEviction does not retry again.
 			return fmt.Errorf("%w: %v", errFull, err)
 		case l.residents.evict(w, try) == 0:
 			time.Sleep(min(time.Millisecond<<try, roomWait))

@@ -94,7 +94,7 @@ func (r *rewrapping) load(from, to *hsm.Master) error {
 	defer r.link.calls.leave(r.link.calls.enter())
 	opening, release := nested(p11.CKA_UNWRAP_TEMPLATE, rewrapTemplate())
 	defer release()
-	own := func(f func(p11.SessionHandle) error) error { return r.link.withRoom(r.owner, f) }
+	own := func(f func(p11.SessionHandle) error) error { return r.link.retryWithEviction(r.owner, f) }
 	handles, targets := slices.Repeat([]string{labelRewrap}, 3), slices.Repeat([]string{labelRewrapTarget}, 3)
 	if err := r.from.load(r.link, from, handles, usage(p11.CKA_UNWRAP).with(r.link.pad.only(), opening), nil, false, own); err != nil {
 		return err
@@ -118,7 +118,7 @@ func (r *rewrapping) attack(handle p11.ObjectHandle, kek []byte) error {
 	r.canaries[handle] = blob
 	m := r.link.token.module
 	var o p11.ObjectHandle
-	err = r.link.withRoom(r.work, func(w p11.SessionHandle) (err error) {
+	err = r.link.retryWithEviction(r.work, func(w p11.SessionHandle) (err error) {
 		o, err = m.ctx.UnwrapKey(w, r.link.pad.mechanism(), handle, blob, template{
 			attr(p11.CKA_CLASS, p11.CKO_SECRET_KEY), attr(p11.CKA_KEY_TYPE, p11.CKK_AES), attr(p11.CKA_TOKEN, false),
 			attr(p11.CKA_SENSITIVE, false), attr(p11.CKA_EXTRACTABLE, true),
@@ -157,7 +157,7 @@ func (r *rewrapping) Rewrap(ctx context.Context, k hsm.WrappedKey) (hsm.WrappedK
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out, err := r.onGoodSession(func() (out hsm.WrappedKey, err error) {
-		err = r.link.withRoom(r.work, func(p11.SessionHandle) (err error) {
+		err = r.link.retryWithEviction(r.work, func(p11.SessionHandle) (err error) {
 			if out, err = r.rewrap(ctx, a, k); !isInconclusive(ctx, err) { // a damaged master rejects good keys
 				err = cmp.Or(masterFault(ctx, r.checkFormer(k.Binding.Exportable)), err)
 			}

@@ -70,7 +70,7 @@ func (s *session) own(f func(p11.SessionHandle) error) error {
 	defer s.link.calls.leave(s.link.calls.enter())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.link.withRoom(s.handle, f)
+	return s.link.retryWithEviction(s.handle, f)
 }
 
 // destroyObject is for objects of this session that are not needed any more. What cannot be destroyed goes with the session.

@@ -66,7 +66,7 @@ func (s storage) withKeys(ctx context.Context, use func(p11.SessionHandle, stora
 			return err
 		}
 		// The link cannot be replaced while this call is counted in.
-		return s.token.link.Load().withRoom(w, func(w p11.SessionHandle) error { return use(w, keys) })
+		return s.token.link.Load().retryWithEviction(w, func(w p11.SessionHandle) error { return use(w, keys) })
 	})
 }
 

@@ -38,11 +38,11 @@ func memoryOf(keys ...any) memory {
 
 func (m memory) appendValue(v reflect.Value) memory {
 	switch kind := v.Kind(); {
-	case v.CanAddr() && isPlain(v.Type()):
+	case v.CanAddr() && hasOnlyScalars(v.Type()):
 		return m.appendBytes(v.Addr().UnsafePointer(), int(v.Type().Size()))
 	case kind == reflect.Pointer && !v.IsNil():
 		return m.appendValue(v.Elem())
-	case kind == reflect.Slice && isPlain(v.Type().Elem()):
+	case kind == reflect.Slice && hasOnlyScalars(v.Type().Elem()):
 		return m.appendBytes(v.UnsafePointer(), v.Len()*int(v.Type().Elem().Size()))
 	case kind == reflect.Slice || kind == reflect.Array:
 		for i := range v.Len() {
@@ -63,14 +63,14 @@ func (m memory) appendBytes(start unsafe.Pointer, size int) memory {
 	return append(m, unsafe.Slice((*byte)(start), size))
 }
 
-// isPlain reports whether a type consists only of numbers and booleans.
-func isPlain(t reflect.Type) bool {
+// hasOnlyScalars reports whether a type consists only of numbers and booleans.
+func hasOnlyScalars(t reflect.Type) bool {
 	switch t.Kind() {
 	case reflect.Array:
-		return isPlain(t.Elem())
+		return hasOnlyScalars(t.Elem())
 	case reflect.Struct:
 		for i := range t.NumField() {
-			if !isPlain(t.Field(i).Type) {
+			if !hasOnlyScalars(t.Field(i).Type) {
 				return false
 			}
 		}

@@ -149,9 +149,9 @@ func (t *Token) SealKeystore(ctx context.Context, pin []byte, device Device) err
 	return err
 }
 
-// Model returns the hsm.Info.Model of the keystore at path. It reads the header without the PIN or the keystore's lock. Without the PIN it
-// cannot authenticate the file.
-func Model(path string) (string, error) {
+// ReadKeystoreModel returns the hsm.Info.Model of the keystore at path. It reads the header without the PIN or the keystore's lock. Without
+// the PIN it cannot authenticate the file.
+func ReadKeystoreModel(path string) (string, error) {
 	file, err := readKeystore(path)
 	if err != nil {
 		return "", err

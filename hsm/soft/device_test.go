@@ -68,7 +68,7 @@ func openCopy(t *testing.T, file, pin []byte, opt soft.Options) error {
 func TestASealedKeystoreNeedsThePINAndTheDevice(t *testing.T) {
 	token, path := create(t, sealedBy(deviceA))
 	const want = "conclave soft token, keystore sealed by test device"
-	if model, err := soft.Model(path); err != nil || model != want || token.Info().Model != want || token.Info().HardwareSafe {
+	if model, err := soft.ReadKeystoreModel(path); err != nil || model != want || token.Info().Model != want || token.Info().HardwareSafe {
 		t.Errorf("model %q, %v; info %+v", model, err, token.Info())
 	}
 	next := []byte("the next PIN")

@@ -24,8 +24,8 @@ const (
 	maxLoaded = 64
 )
 
-// use runs f with a connection to the TPM.
-func (d Device) use(f func(transport.TPM) error) error {
+// withConnection runs f with a connection to the TPM.
+func (d Device) withConnection(f func(transport.TPM) error) error {
 	conn, err := d.connect()
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("TPM %s: %w; add the node's user to the group that owns it (usually tss)", d.Path, err)
@@ -51,7 +51,7 @@ func (d Device) use(f func(transport.TPM) error) error {
 
 // Ping reports whether a TPM 2.0 answers at the path.
 func (d Device) Ping() error {
-	return d.use(func(t transport.TPM) error {
+	return d.withConnection(func(t transport.TPM) error {
 		_, err := describe(t)
 		return err
 	})

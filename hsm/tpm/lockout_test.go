@@ -18,7 +18,7 @@ func TestARootKeyThatPowerCutsLock(t *testing.T) {
 	t.Chdir(t.TempDir())
 	device, stop := start(t, ".")
 	owned := tpmtest.Owned(device.Path)
-	must(t, owned.Own())
+	must(t, owned.TakeOwnership())
 	if _, _, err := device.Seal(secret); !errors.Is(err, tpm.ErrLockable) || !strings.Contains(err.Error(), "0x81000002") {
 		t.Fatalf("sealing under a key without noDA: %v", err)
 	}

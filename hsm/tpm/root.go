@@ -62,9 +62,9 @@ func persistentRoot(t transport.TPM, handle tpm2.TPMHandle) (rootKey, error) {
 	return newRoot(handle, read.OutPublic)
 }
 
-// lockable reports whether the dictionary attack lockout applies to the key. A TPM counts each power cut after a use of such a key as a
-// wrong password, even if the key has no password.
-func (r rootKey) lockable() bool { return !r.public.ObjectAttributes.NoDA }
+// isSubjectToLockout reports whether the dictionary attack lockout applies to the key. A TPM counts each power cut after a use of such a
+// key as a wrong password, even if the key has no password.
+func (r rootKey) isSubjectToLockout() bool { return !r.public.ObjectAttributes.NoDA }
 
 // chooseRoot returns the storage root key under which to seal a secret. It never returns a key that is subject to the dictionary attack
 // lockout. It prefers the key derived from the owner seed, because another program may replace a persistent key.
@@ -78,7 +78,7 @@ func chooseRoot(t transport.TPM) (rootKey, error) {
 		if use := persistent.public.ObjectAttributes; missing != nil || !use.Restricted || !use.Decrypt {
 			continue
 		}
-		if !persistent.lockable() {
+		if !persistent.isSubjectToLockout() {
 			return persistent, nil
 		}
 		err = fmt.Errorf("the storage root key at %#x: %w; create one with noDA at %#x or %#x (conclave help sealed-keystore)",

@@ -59,7 +59,7 @@ var sealedData = tpm2.TPMTPublic{
 
 // Seal returns a blob from which only this TPM can recover secret (at most 128 bytes), and a description of the TPM.
 func (d Device) Seal(secret []byte) (blob []byte, name string, err error) {
-	err = d.use(func(t transport.TPM) (err error) {
+	err = d.withConnection(func(t transport.TPM) (err error) {
 		if name, err = describe(t); err != nil {
 			return err
 		}
@@ -98,7 +98,7 @@ func (d Device) Unseal(blob []byte) (secret []byte, err error) {
 	if !parsed {
 		return nil, ErrBlob
 	}
-	err = d.use(func(t transport.TPM) error {
+	err = d.withConnection(func(t transport.TPM) error {
 		root, err := findRoot(t, rootName)
 		if err != nil {
 			return err
@@ -109,7 +109,7 @@ func (d Device) Unseal(blob []byte) (secret []byte, err error) {
 			InPublic:     tpm2.BytesAs2B[tpm2.TPMTPublic](public), InPrivate: tpm2.TPM2BPrivate{Buffer: private},
 		}.Execute(t)
 		lockedOut := errors.Is(err, tpm2.TPMRCLockout)
-		if root.lockable() && d.Lockable != nil {
+		if root.isSubjectToLockout() && d.Lockable != nil {
 			d.Lockable(lockedOut)
 		}
 		if lockedOut {

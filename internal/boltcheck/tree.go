@@ -52,7 +52,7 @@ type subtree struct {
 	leaf      func(page uint64, e element) error
 }
 
-func (s subtree) admits(key []byte) bool {
+func (s subtree) isInRange(key []byte) bool {
 	return bytes.Compare(key, s.low) >= 0 && (s.high == nil || bytes.Compare(key, s.high) < 0)
 }
 
@@ -82,7 +82,7 @@ func (c *checker) checkNode(id uint64, page []byte, within subtree) error {
 		if !inBounds {
 			return badPage(id, "has an element that is out of bounds")
 		}
-		if !within.admits(e.key) || (i > 0 && bytes.Compare(elements[i-1].key, e.key) >= 0) {
+		if !within.isInRange(e.key) || (i > 0 && bytes.Compare(elements[i-1].key, e.key) >= 0) {
 			return badPage(id, "has a key that is out of order")
 		}
 		elements[i] = e

@@ -54,8 +54,8 @@ func (l Limit) Share(largest int) int {
 	return max(minShare, largest*usable/allShares)
 }
 
-// Exhausted reports whether err means that the process or the machine has run out of file descriptors. Such an error is no sign of a
+// IsExhausted reports whether err means that the process or the machine has run out of file descriptors. Such an error is no sign of a
 // fault in the disk or the file.
-func Exhausted(err error) bool {
+func IsExhausted(err error) bool {
 	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }

@@ -52,17 +52,17 @@ func Message(public *rsa.PublicKey, created time.Time, userID string) []byte {
 	key := keyPacket(public, created)
 	fingerprint := sha1.Sum(key)
 	subpackets := slices.Concat(
-		subpacket(critical|creationTime, seconds(created)),
+		subpacket(critical|creationTime, encodeTime(created)),
 		subpacket(issuerKeyID, fingerprint[len(fingerprint)-8:]),
 		subpacket(critical|keyFlags, []byte{certifyAndSign}),
 		subpacket(issuerFingerprint, []byte{version4}, fingerprint[:]),
 	)
-	signature := slices.Concat([]byte{version4, positiveCertification, algorithmRSA, hashSHA256}, length16(len(subpackets)), subpackets)
+	signature := slices.Concat([]byte{version4, positiveCertification, algorithmRSA, hashSHA256}, encodeLength16(len(subpackets)), subpackets)
 	return slices.Concat(
 		key,
-		[]byte{userIDPrefix}, length32(len(userID)), []byte(userID),
+		[]byte{userIDPrefix}, encodeLength32(len(userID)), []byte(userID),
 		signature,
-		[]byte{version4, 0xff}, length32(len(signature)),
+		[]byte{version4, 0xff}, encodeLength32(len(signature)),
 	)
 }
 
@@ -78,8 +78,8 @@ func IsMessage(message []byte, public *rsa.PublicKey, created time.Time) bool {
 
 // keyPacket encodes the public key as OpenPGP does when it hashes the key for a fingerprint or a signature.
 func keyPacket(public *rsa.PublicKey, created time.Time) []byte {
-	body := slices.Concat([]byte{version4}, seconds(created), []byte{algorithmRSA}, mpi(public.N), mpi(big.NewInt(int64(public.E))))
-	return slices.Concat([]byte{keyPrefix}, length16(len(body)), body)
+	body := slices.Concat([]byte{version4}, encodeTime(created), []byte{algorithmRSA}, mpi(public.N), mpi(big.NewInt(int64(public.E))))
+	return slices.Concat([]byte{keyPrefix}, encodeLength16(len(body)), body)
 }
 
 func subpacket(kind byte, parts ...[]byte) []byte {
@@ -87,10 +87,10 @@ func subpacket(kind byte, parts ...[]byte) []byte {
 	return slices.Concat([]byte{byte(1 + len(body)), kind}, body)
 }
 
-func mpi(n *big.Int) []byte { return append(length16(n.BitLen()), n.Bytes()...) }
+func mpi(n *big.Int) []byte { return append(encodeLength16(n.BitLen()), n.Bytes()...) }
 
-func seconds(t time.Time) []byte { return binary.BigEndian.AppendUint32(nil, uint32(t.Unix())) }
+func encodeTime(t time.Time) []byte { return binary.BigEndian.AppendUint32(nil, uint32(t.Unix())) }
 
-func length16(n int) []byte { return binary.BigEndian.AppendUint16(nil, uint16(n)) }
+func encodeLength16(n int) []byte { return binary.BigEndian.AppendUint16(nil, uint16(n)) }
 
-func length32(n int) []byte { return binary.BigEndian.AppendUint32(nil, uint32(n)) }
+func encodeLength32(n int) []byte { return binary.BigEndian.AppendUint32(nil, uint32(n)) }

@@ -134,15 +134,15 @@ func keyBlock(key crypto.PrivateKey) ([]*pem.Block, error) {
 }
 
 func certificateBlocks(all []*x509.Certificate) (blocks []*pem.Block) {
-	for _, c := range AsChain(all) {
+	for _, c := range SortIntoChain(all) {
 		blocks = append(blocks, &pem.Block{Type: "CERTIFICATE", Bytes: bytes.Clone(c.Raw)})
 	}
 	return blocks
 }
 
-// AsChain orders certificates so that each is followed by its issuer, and removes duplicates. If the certificates do not form exactly one
-// chain, it keeps their order. It compares names and key identifiers, and verifies no signature.
-func AsChain(given []*x509.Certificate) []*x509.Certificate {
+// SortIntoChain orders certificates so that each is followed by its issuer, and removes duplicates. If the certificates do not form exactly
+// one chain, it keeps their order. It compares names and key identifiers, and verifies no signature.
+func SortIntoChain(given []*x509.Certificate) []*x509.Certificate {
 	var all []*x509.Certificate
 	seen := map[string]bool{}
 	for _, c := range given {
@@ -188,9 +188,9 @@ func isPKCS7(block *pem.Block) bool {
 	return block.Type == "PKCS7" || block.Type == "CMS" || startsLike(block.Bytes, startPKCS7)
 }
 
-// WithoutPKCS7 replaces each PKCS #7 block with the certificates that it contains. Servers use it instead of Unpack, because Unpack may run
+// ExpandPKCS7 replaces each PKCS #7 block with the certificates that it contains. Servers use it instead of Unpack, because Unpack may run
 // a key derivation whose cost is chosen by the sender of the file.
-func WithoutPKCS7(blocks []*pem.Block) (all []*pem.Block, err error) {
+func ExpandPKCS7(blocks []*pem.Block) (all []*pem.Block, err error) {
 	for _, block := range blocks {
 		inside := []*pem.Block{block}
 		if isPKCS7(block) {

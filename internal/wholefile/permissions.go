@@ -34,8 +34,8 @@ func (p permissions) giveTo(f *os.File) error {
 	return copyPermissions(f, p.modelPath, p.model)
 }
 
-// OwnAs gives the open file f the same owner and group as the file at the path model.
-func OwnAs(f *os.File, model string) error {
+// CopyOwner gives the open file f the same owner and group as the file at the path model.
+func CopyOwner(f *os.File, model string) error {
 	info, err := os.Stat(model)
 	if err != nil {
 		return err

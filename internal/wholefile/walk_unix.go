@@ -30,19 +30,19 @@ var hostRoot = sync.OnceValue(func() uint32 {
 
 func isRoot(uid uint32) bool { return uid == 0 || uid == hostRoot() }
 
-// shared reports whether a user other than root can create files or links in the folder. Access lists need no separate check, because a
-// list that allows this also sets the group's write bit.
-func (f folder) shared() bool { return !isRoot(f.stat.Uid) || f.stat.Mode&0o022 != 0 }
+// isWritableByOthers reports whether a user other than root can create files or links in the folder. Access lists need no separate check,
+// because a list that allows this also sets the group's write bit.
+func (f folder) isWritableByOthers() bool { return !isRoot(f.stat.Uid) || f.stat.Mode&0o022 != 0 }
 
-// sticky reports whether root owns the folder and has set its sticky bit, as on /tmp. Other users cannot replace root's files there.
-func (f folder) sticky() bool { return isRoot(f.stat.Uid) && f.stat.Mode&unix.S_ISVTX != 0 }
+// isSticky reports whether root owns the folder and has set its sticky bit, as on /tmp. Other users cannot replace root's files there.
+func (f folder) isSticky() bool { return isRoot(f.stat.Uid) && f.stat.Mode&unix.S_ISVTX != 0 }
 
 // contains reports whether the folder other is inside f, and is writable by the same users as f. A folder that only root controls, or that
 // belongs to a different user than f does, counts as outside even if its path is below f.
 func (f folder) contains(other folder) bool {
 	below, err := filepath.Rel(f.path, other.path)
 	sameOwner := other.stat.Uid == f.stat.Uid && (!isRoot(f.stat.Uid) || other.stat.Gid == f.stat.Gid)
-	return err == nil && filepath.IsLocal(below) && sameOwner && other.shared() && !other.sticky()
+	return err == nil && filepath.IsLocal(below) && sameOwner && other.isWritableByOthers() && !other.isSticky()
 }
 
 // walk resolves a path safely when this process runs as root, so that another user's symbolic link cannot redirect a write. It handles
@@ -93,7 +93,7 @@ func walkAsRoot(path string, followLast bool) (file entry, fd int, err error) {
 				return entry{}, 0, unix.ELOOP
 			}
 			var to []string
-			to, err = w.through(next, stat.Uid)
+			to, err = w.followLink(next, stat.Uid)
 			names = append(to, names...)
 		case !last:
 			err = w.enter(name)
@@ -138,16 +138,16 @@ func (w *walk) open(e entry, path string) error {
 	if err := unix.Fstat(int(dir.Fd()), &w.stat); err != nil {
 		return &fs.PathError{Op: "stat", Path: path, Err: err}
 	}
-	w.exposed = w.exposed || w.shared()
+	w.exposed = w.exposed || w.isWritableByOthers()
 	if w.link != "" && !w.fence.contains(w.folder) {
-		return w.leadsOut()
+		return w.foreignLinkError()
 	}
 	return nil
 }
 
-// through reads a symbolic link, and returns the path elements that the walk must visit in its place. It fails if following the link
+// followLink reads a symbolic link, and returns the path elements that the walk must visit in its place. It fails if following the link
 // would be unsafe for root.
-func (w *walk) through(link entry, owner uint32) ([]string, error) {
+func (w *walk) followLink(link entry, owner uint32) ([]string, error) {
 	var to string
 	err := link.call("readlink", func(dir int, name string) error {
 		text := make([]byte, unix.PathMax)
@@ -158,9 +158,9 @@ func (w *walk) through(link entry, owner uint32) ([]string, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case !w.shared() || (w.sticky() && isRoot(owner)):
+	case !w.isWritableByOthers() || (w.isSticky() && isRoot(owner)):
 		return w.begin(to)
-	case w.sticky():
+	case w.isSticky():
 		return nil, fmt.Errorf("%s is a link of user %d, so %w; remove it", link.path, owner, ErrForeignLink)
 	case w.link == "":
 		// Remember the first link in a folder that other users can write to. The link's owner does not matter, because those users can
@@ -181,12 +181,12 @@ func (w *walk) through(link entry, owner uint32) ([]string, error) {
 	below, inside := strings.CutPrefix(to+"/", strings.TrimSuffix(fence, "/")+"/")
 	up, err := filepath.Rel(w.path, w.fence.path)
 	if !inside || err != nil {
-		return nil, w.leadsOut()
+		return nil, w.foreignLinkError()
 	}
 	return w.begin(strings.TrimSuffix(up+"/"+below, "/"))
 }
 
-func (w *walk) leadsOut() error {
+func (w *walk) foreignLinkError() error {
 	return fmt.Errorf("the link %s leads out of a folder that another user can write, so %w; "+
 		"name the real path, run this as that user, or let only root write to the folder", w.link, ErrForeignLink)
 }

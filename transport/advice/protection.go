@@ -18,7 +18,7 @@ func CheckProtection(asked, stored *vaultpb.Class) error {
 		field := fields.Get(i)
 		control := fsm.ControlNamed(field.TextName())
 		feature := since.Feature("Class." + control.Name)
-		if control.AddedLater() && setsControl(asked, field) && !setsControl(stored, field) {
+		if control.IsNewerThanOldestLevel() && setsControl(asked, field) && !setsControl(stored, field) {
 			why := fmt.Sprintf("class %s was stored without %s, which needs release %s on every node, and feature level %d",
 				asked.GetName(), control.Name, feature.Release(), control.Level())
 			return kind.New(kind.Unsupported, why, map[string]string{kind.MetaTry: "conclave level show"})

@@ -13,7 +13,7 @@ import (
 func Decrypts(k *vaultpb.Key) bool {
 	is := KindOf(k)
 	ordinary := fsm.Key{Algorithm: k.GetAlgorithm()}
-	return (ordinary.Processes() && is.Allows(fsm.OpDecrypt)) || is.Allows(fsm.OpTangRecover) || is.HandedOut()
+	return (ordinary.Processes() && is.Allows(fsm.OpDecrypt)) || is.Allows(fsm.OpTangRecover) || is.HasFetchableSecret()
 }
 
 // UnreadableOnceDeactivated lists the versions that no longer decrypt if they are deactivated at a time, because their

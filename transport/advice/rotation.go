@@ -32,7 +32,7 @@ func RotationHarm(k *vaultpb.Key, ahead bool) string {
 		return unpublishedVersion + "; only the class's own rotations and key rotate --activate-at publish it first"
 	case MayHoldFunds(k):
 		return unpublishedVersion
-	case fsm.Signs(k.GetAlgorithm()) && KindOf(k).PublishesAhead:
+	case fsm.IsSigningAlgorithm(k.GetAlgorithm()) && KindOf(k).PublishesAhead:
 		return unpublishedVersion +
 			"; if they fetch the whole key set, publish it first with key rotate --activate-at, or a class with --publish-before"
 	case hsm.Algorithm(k.GetAlgorithm()).Asymmetric():

@@ -49,7 +49,7 @@ func Unmoved(v *vaultpb.VersionDependants) (names []string) {
 	}
 	if f := v.GetFinish(); f.GetWithdrawnAt() != nil {
 		names = append(names, CallersSince(v, f.GetSignedOffAt().AsTime())...)
-	} else if fsm.FateCause(f.GetKeptFor()).ByCall() {
+	} else if fsm.FateCause(f.GetKeptFor()).IsClientCall() {
 		names = append(names, CallersSince(v, f.GetKeptAt().AsTime().Add(-dependence.LedgerSkew))...)
 	}
 	namesLost := v.GetLastUsedAt() != nil && len(v.GetCallers()) == 0 && len(v.GetGaps()) > 0

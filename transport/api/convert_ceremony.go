@@ -116,7 +116,7 @@ func mastersToPB(r seal.Rosters) *vaultpb.GetRostersReply {
 		out.Master = &vaultpb.Master{
 			Generation: r.Master.Generation, Threshold: r.Master.Threshold, Commitments: r.Master.Commitments,
 			Rotation: rotationToPB(r.Rotation), Drills: each(r.Drills, drillToPB), DealtAt: stamp(r.Master.Since),
-			PostQuantum: r.Master.PostQuantum(), PostQuantumSince: stamp(r.Master.PostQuantumSince),
+			PostQuantum: r.Master.IsPostQuantum(), PostQuantumSince: stamp(r.Master.PostQuantumSince),
 		}
 	}
 	for _, n := range r.Nodes {

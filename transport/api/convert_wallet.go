@@ -190,7 +190,7 @@ func confirmationFromPB(c *vaultpb.Confirmation) fsm.Confirmation {
 }
 
 func signedToPB(e fsm.Event) *vaultpb.SignedTransaction {
-	t := fsm.ReadSigned(e)
+	t := fsm.ParseSignedTransaction(e)
 	var delegation *vaultpb.WalletPayment
 	if t.Delegation != nil {
 		delegation = paymentToPB(*t.Delegation)
@@ -215,7 +215,7 @@ func paymentToPB(p fsm.SignedPayment) *vaultpb.WalletPayment {
 }
 
 func allowanceToPB(a *fsm.Allowance, w *fsm.Wallet, now fsm.Time) *vaultpb.Allowance {
-	amount, symbol := a.InUnits(w)
+	amount, symbol := a.DisplayAmount(w)
 	return &vaultpb.Allowance{
 		ChainId: a.ChainID, Owner: a.Owner, Asset: symbol, Contract: a.Token, Spender: a.Spender, Amount: string(amount), Id: a.ID,
 		Time: stamp(a.At), Expired: a.Expired(now), Swept: a.Swept,

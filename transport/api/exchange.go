@@ -13,7 +13,7 @@ import (
 
 // ExchangeToken implements vaultpb.LoginsServer.
 func (s loginsServer) ExchangeToken(ctx context.Context, r *vaultpb.ExchangeTokenRequest) (*vaultpb.LoginReply, error) {
-	c, err := pipeline.HolderOf(ctx, r.GetToken(), s.vault.Control)
+	c, err := pipeline.AuthenticateToken(ctx, r.GetToken(), s.vault.Control)
 	if err != nil {
 		return nil, err
 	}

@@ -190,7 +190,7 @@ func issuerReply(i issuer.Issuer, err error) (*vaultpb.IssuerReply, error) {
 	for n, c := range i.Chains {
 		v, _ := i.Record.Version(c.Version)
 		pb.Certificates[n].Warning, pb.Certificates[n].Imported = byVersion[c.Version], v.Imported
-		pb.Certificates[n].IssuesFrom = stamp(i.Record.SwitchAt(c.Version))
+		pb.Certificates[n].IssuesFrom = stamp(i.Record.StartsIssuingAt(c.Version))
 	}
 	return &vaultpb.IssuerReply{Issuer: pb, Index: i.State.Applied()}, nil
 }

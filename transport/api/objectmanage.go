@@ -43,7 +43,7 @@ func (s objectsServer) SetObjectFolder(ctx context.Context, r *vaultpb.SetObject
 	return as(ctx, func(c policy.Principal) (*vaultpb.ObjectFolderReply, error) {
 		command := fsm.SetObjectFolder{Folder: r.GetFolder(), UniqueNames: r.GetUniqueNames()}
 		done, err := s.vault.Control.Order(ctx, c, fsm.RequestID(r.GetRequestId()), command)
-		by := s.vault.Control.State().UniqueNamesIn(r.GetFolder())
+		by := s.vault.Control.State().FolderRequiringUniqueNames(r.GetFolder())
 		return &vaultpb.ObjectFolderReply{Folder: r.GetFolder(), UniqueNames: by != "", DemandedBy: by, Index: done.Index}, err
 	})
 }

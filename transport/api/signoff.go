@@ -91,7 +91,7 @@ func fateToPB(f fsm.Fate, key fsm.KeyName, version fsm.Version, replaced bool) *
 // addKeepers names the callers whose calls have kept versions, if the reader may see the key's callers.
 func addKeepers(pb *vaultpb.Key, s *fsm.State, reader policy.Principal, k *fsm.Key) {
 	for i, v := range pb.GetVersions() {
-		if v.GetFinish().GetKeptFor() != "" && v.GetFate() != nil && uses.SeesCallers(s, reader, k) {
+		if v.GetFinish().GetKeptFor() != "" && v.GetFate() != nil && uses.CanSeeCallers(s, reader, k) {
 			v.Fate.KeptBy = string(k.Versions[i].Kept.Caller)
 		}
 	}

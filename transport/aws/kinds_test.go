@@ -24,7 +24,7 @@ func TestKMSShowsOnlyTheKindsThatItCanUse(t *testing.T) {
 	f.grant(&vaultpb.Grant{Who: "shop", Actions: []string{"user"}, Path: "*"})
 	listed := fmt.Sprint(f.kms("ListKeys", object{}, ""))
 	for _, k := range keys {
-		shown := fsm.KindNamed(k.GetKind()).ShownBy(fsm.ProtocolAWS)
+		shown := fsm.KindNamed(k.GetKind()).IsVisibleTo(fsm.ProtocolAWS)
 		if strings.Contains(listed, k.GetId()) != shown {
 			t.Errorf("a key of the kind %s is listed: %t", k.GetKind(), !shown)
 		}

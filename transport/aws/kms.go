@@ -51,7 +51,7 @@ type kms struct {
 
 // KMS returns the route of the AWS KMS JSON API. state returns this node's current state.
 func KMS(p *pipeline.Pipeline, state func() *fsm.State) pipeline.Route {
-	return pipeline.Direct(
+	return pipeline.NewDirectRoute(
 		func(r *http.Request) bool { return r.Header.Get(targetHeader) != "" },
 		&kms{p, newCatalog(p.Client(), state), vaultpb.NewCryptoClient(p.Client())},
 	)

@@ -134,7 +134,7 @@ func (s *kms) list(ctx context.Context, q *listRequest) ([]*vaultpb.Key, listing
 	if kind.Of(err) == kind.InvalidArgument {
 		err = raise("InvalidMarkerException", "Marker is not one that a listing returned; list again from the beginning")
 	}
-	keys := slices.DeleteFunc(page.GetItems(), func(k *vaultpb.Key) bool { return !fsm.KindNamed(k.GetKind()).ShownBy(fsm.ProtocolAWS) })
+	keys := slices.DeleteFunc(page.GetItems(), func(k *vaultpb.Key) bool { return !fsm.KindNamed(k.GetKind()).IsVisibleTo(fsm.ProtocolAWS) })
 	return keys, listing{page.GetNextPageToken() != "", page.GetNextPageToken()}, err
 }
 

@@ -121,7 +121,7 @@ var schemes = map[string]hsm.Scheme{
 func specOf(name string, algorithm hsm.Algorithm, is *fsm.KeyKind) (spec, error) {
 	s, known := specs[algorithm]
 	switch {
-	case !is.ShownBy(fsm.ProtocolAWS):
+	case !is.IsVisibleTo(fsm.ProtocolAWS):
 		return spec{}, raise(invalidKeyUsage, "key %s is %s, and the AWS KMS API cannot use such a key", name, is.Noun)
 	case !known:
 		return spec{}, raise(invalidKeyUsage, "key %s has an algorithm (%s) that the AWS KMS API cannot use", name, algorithm)

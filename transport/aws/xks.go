@@ -61,7 +61,7 @@ type xks struct {
 // of package kind why this one cannot. The route takes every path with /kms/xks/ in it, so that a wrong one gets the protocol's error.
 func XKS(p *pipeline.Pipeline, state func() *fsm.State, fleet func() ([]Node, error)) pipeline.Route {
 	conn := p.Client()
-	return pipeline.Direct(
+	return pipeline.NewDirectRoute(
 		func(r *http.Request) bool { return strings.Contains(r.URL.Path, "/kms/xks/") },
 		&xks{p, newCatalog(conn, state), vaultpb.NewCryptoClient(conn), vaultpb.NewLoginsClient(conn), fleet},
 	)

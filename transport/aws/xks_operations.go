@@ -57,7 +57,7 @@ func (x *xks) health(ctx context.Context, _ *xksRequest) (any, error) {
 
 // xksUsable reports whether keys of this kind can be external keys.
 func xksUsable(algorithm hsm.Algorithm, is *fsm.KeyKind) bool {
-	return algorithm == hsm.AES256GCM && is.ShownBy(fsm.ProtocolAWS)
+	return algorithm == hsm.AES256GCM && is.IsVisibleTo(fsm.ProtocolAWS)
 }
 
 func (x *xks) metadata(ctx context.Context, q *xksRequest) (any, error) {

@@ -113,7 +113,7 @@ func (c *catalog) read(ctx context.Context) (reading, error) {
 // A suspended one stays, so that who uses it is told why it does not sign.
 func offered(k *vaultpb.Key) (all []*vaultpb.KeyVersion) {
 	for _, v := range k.GetVersions() {
-		if advice.KindOf(k).ShownBy(fsm.ProtocolPKCS11) && (v.GetState() == "active" || v.GetState() == "suspended") {
+		if advice.KindOf(k).IsVisibleTo(fsm.ProtocolPKCS11) && (v.GetState() == "active" || v.GetState() == "suspended") {
 			all = append(all, v)
 		}
 	}

@@ -13,7 +13,7 @@ func TestTheTokenOffersOnlyKindsThatSign(t *testing.T) {
 	for _, name := range append(fsm.KindNames(), "of-a-later-release") {
 		is := fsm.KindNamed(name)
 		got := len(offered(&vaultpb.Key{Kind: name, Versions: active})) > 0
-		if got != is.ShownBy(fsm.ProtocolPKCS11) || got && !is.Allows(fsm.OpSign) {
+		if got != is.IsVisibleTo(fsm.ProtocolPKCS11) || got && !is.Allows(fsm.OpSign) {
 			t.Errorf("%s is offered: %t", name, got)
 		}
 	}

@@ -34,7 +34,7 @@ type batch struct {
 
 // RunBatch runs the items of a Batch request in order, and returns their replies. ctx must be the context of that Batch call.
 func RunBatch(ctx context.Context, r *vaultpb.BatchRequest, handle ItemHandler) (*vaultpb.BatchReply, error) {
-	in, err := itemsOf(ctx, handle)
+	in, err := newItems(ctx, handle)
 	if err == nil {
 		err = checkItems(r)
 	}
@@ -54,11 +54,11 @@ func RunBatch(ctx context.Context, r *vaultpb.BatchRequest, handle ItemHandler) 
 		}
 	}
 	b.observe("", "")
-	if err := b.pay(); err != nil {
+	if err := b.chargeRateLimit(); err != nil {
 		return nil, err
 	}
 	for _, i := range b.held.Release(b.call) {
-		if replies[i], err = b.runApart(r.GetItems()[i]); kind.EndsBatch(err) {
+		if replies[i], err = b.runSeparately(r.GetItems()[i]); kind.EndsBatch(err) {
 			return nil, err
 		}
 	}
@@ -71,7 +71,7 @@ func (b *batch) run(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
 	method, message := item.Call()
 	subject := subjectOf(message)
 	if message == nil || item.GetRequestId() != "" || item.GetMinIndex() != 0 || warrant.LooksLikeToken(subject) {
-		return b.runApart(item)
+		return b.runSeparately(item)
 	}
 	c, d := b.call, b.pipeline.door
 	c.asked = policy.Asked{}
@@ -103,16 +103,16 @@ func (b *batch) chargeAndHandle(message proto.Message, cost time.Duration) (prot
 		b.owed += cost
 	}
 	if b.owed >= payEvery || cost >= dearCost || b.call.who == nil {
-		if err := b.pay(); err != nil {
+		if err := b.chargeRateLimit(); err != nil {
 			return nil, err
 		}
 	}
 	return b.handle(b.call, message)
 }
 
-// pay charges the cost that has accumulated in b.owed to the client's rate limit, and waits if the client is over the limit. It then checks
-// the caller's credential again.
-func (b *batch) pay() error {
+// chargeRateLimit charges the cost that has accumulated in b.owed to the client's rate limit, and waits if the client is over the limit. It
+// then checks the caller's credential again.
+func (b *batch) chargeRateLimit() error {
 	if err := b.call.Err(); err != nil {
 		return err
 	}
@@ -125,8 +125,8 @@ func (b *batch) pay() error {
 	return err
 }
 
-// runApart runs an item as a request of its own, which shares no checks with the other items.
-func (b *batch) runApart(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
+// runSeparately runs an item as a request of its own, which shares no checks with the other items.
+func (b *batch) runSeparately(item *vaultpb.Item) (*vaultpb.ItemReply, error) {
 	reply, released, err := b.runAsRequest(b.call, item)
 	b.call.released = append(b.call.released, released...)
 	return reply, err

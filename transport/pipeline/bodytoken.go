@@ -7,10 +7,10 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// HolderOf returns the identity that an API token belongs to. A login handler uses it instead of Caller, because a login carries
+// AuthenticateToken returns the identity that an API token belongs to. A login handler uses it instead of Caller, because a login carries
 // its token in the request message. The token gets the same checks as a token in a header, including those against the
 // connection's address and client key.
-func HolderOf(ctx context.Context, token string, plane *control.Plane) (policy.Principal, error) {
+func AuthenticateToken(ctx context.Context, token string, plane *control.Plane) (policy.Principal, error) {
 	c, ok := ctx.Value(callKey{}).(*call)
 	if !ok {
 		c = &call{visitor: nobody}

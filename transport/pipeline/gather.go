@@ -21,8 +21,8 @@ type gathered struct {
 	records []byte // nil outside a call of gather, when writes are not buffered
 }
 
-// gather calls write, and buffers the data that write sends over the connection, so that sending it takes only a few system calls.
-func (c *apiConn) gather(write func() error) error {
+// bufferWrites calls write, and buffers the data that write sends over the connection, so that sending it takes only a few system calls.
+func (c *apiConn) bufferWrites(write func() error) error {
 	buffer := gatherBuffers.Get().(*[maxGathered + 2*tlsRecord]byte)
 	defer gatherBuffers.Put(buffer)
 	g := &c.gathered

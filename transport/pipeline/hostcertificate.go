@@ -40,13 +40,13 @@ type HostCertificate struct {
 // LoadHostCertificate reads a certificate chain and its private key, and checks that they are for the host.
 func LoadHostCertificate(host, certFile, keyFile string, log *slog.Logger) (*HostCertificate, error) {
 	h := &HostCertificate{host: host, certFile: certFile, keyFile: keyFile, log: log}
-	return stall.Read(context.Background(), h.files(), func(string) (*HostCertificate, error) {
+	return stall.Read(context.Background(), h.describeFiles(), func(string) (*HostCertificate, error) {
 		h.lastStat = h.stat()
 		return h, h.load()
 	})
 }
 
-func (h *HostCertificate) files() string { return h.certFile + " or " + h.keyFile }
+func (h *HostCertificate) describeFiles() string { return h.certFile + " or " + h.keyFile }
 
 func (h *HostCertificate) stat() (now [2]os.FileInfo) {
 	now[0], _ = os.Stat(h.certFile) // errors are ignored here, because load reports an unreadable file
@@ -82,7 +82,7 @@ func (h *HostCertificate) load() error {
 func (h *HostCertificate) get() *tls.Certificate {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	err := stall.Within(context.Background(), h.files(), reloadWait, func() error {
+	err := stall.Within(context.Background(), h.describeFiles(), reloadWait, func() error {
 		h.reload()
 		return nil
 	})

@@ -148,7 +148,7 @@ func (w releasing) Write(p []byte) (n int, err error) {
 	if v.conn == nil {
 		return Release(ctx, w.ResponseWriter, p)
 	}
-	err = v.conn.gather(func() error {
+	err = v.conn.bufferWrites(func() error {
 		n, err = Release(ctx, w.ResponseWriter, p)
 		if err == nil && w.Header().Get("Content-Length") != "" { // else a flush would make the answer chunked
 			err = http.NewResponseController(w.ResponseWriter).Flush()

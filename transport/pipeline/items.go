@@ -27,9 +27,9 @@ type items struct {
 
 type pipelineKey struct{}
 
-// itemsOf prepares to run the items of a Batch or Stream call. ctx must be the context of such a call: the method's entry in the method
+// newItems prepares to run the items of a Batch or Stream call. ctx must be the context of such a call: the method's entry in the method
 // table must have the cost Items.
-func itemsOf(ctx context.Context, handle ItemHandler) (*items, error) {
+func newItems(ctx context.Context, handle ItemHandler) (*items, error) {
 	s, _ := ctx.Value(pipelineKey{}).(*Pipeline)
 	outer, _ := ctx.Value(callKey{}).(*call)
 	if s == nil || outer == nil {

@@ -99,7 +99,7 @@ func (r *rates) enterLane(ctx context.Context, who fsm.Actor) (done func(), err 
 	}
 	began := time.Now()
 	return func() {
-		if rest := r.restTime(l, began); rest > 0 {
+		if rest := r.pauseAfterCall(l, began); rest > 0 {
 			time.AfterFunc(rest, next)
 		} else {
 			next()
@@ -107,9 +107,9 @@ func (r *rates) enterLane(ctx context.Context, who fsm.Actor) (done func(), err 
 	}, nil
 }
 
-// restTime returns how long to pause after an expensive call before its slot in the lane is given to the next call. The pause keeps the
-// lane's average use of processors within a fractional capacity. began is when the call started.
-func (r *rates) restTime(l *lane, began time.Time) time.Duration {
+// pauseAfterCall returns how long to pause after an expensive call before its slot in the lane is given to the next call. The pause keeps
+// the lane's average use of processors within a fractional capacity. began is when the call started.
+func (r *rates) pauseAfterCall(l *lane, began time.Time) time.Duration {
 	// A whole number of cores was not rounded, and needs no pause. Below one core, the rate limits already enforce the capacity.
 	if r.cores < 1 || r.cores == math.Ceil(r.cores) {
 		return 0

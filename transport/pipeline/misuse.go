@@ -21,7 +21,7 @@ func (d *door) observeMisuse(c *call, r *request, err error) {
 		return
 	}
 	s, noted := d.state(), c.asked.Key()
-	if err == nil && noted == nil && (!s.Misuses().AnyDecoy() || !s.Misuses().Decoy(r.key(s))) {
+	if err == nil && noted == nil && (!s.Misuses().HasDecoys() || !s.Misuses().Decoy(r.key(s))) {
 		return
 	}
 	v := cmp.Or(c.holder, r.visitor)
@@ -36,7 +36,7 @@ func (d *door) observeMisuse(c *call, r *request, err error) {
 	if v.revoked || v.secret != nil && v.name != "" {
 		seen.Token = v.serial
 	}
-	if namesKey(r.method) {
+	if hasKeyAsSubject(r.method) {
 		seen.Key = r.key(s)
 	}
 	if noted != nil && (seen.Key == "" || seen.Key == noted.Name) {
@@ -57,7 +57,7 @@ func (d *door) observeMisuse(c *call, r *request, err error) {
 }
 
 // key returns the name of the key that a request is about. If the request gives the key's id, key looks up the name. The result is
-// meaningful only if namesKey is true for the request's method.
+// meaningful only if hasKeyAsSubject is true for the request's method.
 func (r *request) key(s *fsm.State) fsm.KeyName {
 	var id string
 	switch m := r.message.(type) {
@@ -69,9 +69,9 @@ func (r *request) key(s *fsm.State) fsm.KeyName {
 	case *vaultpb.CreateObjectRequest:
 		id = m.GetReplaces()
 	case *vaultpb.IssueX509Request:
-		return r.decoyOrSubject(s, m.GetKey())
+		return r.keyToReport(s, m.GetKey())
 	case *vaultpb.IssueAuthorityRequest:
-		return r.decoyOrSubject(s, m.GetKey())
+		return r.keyToReport(s, m.GetKey())
 	default:
 		return fsm.KeyName(r.subject)
 	}
@@ -84,18 +84,18 @@ func (r *request) key(s *fsm.State) fsm.KeyName {
 	return fsm.KeyName(r.subject)
 }
 
-// decoyOrSubject chooses which key to report for a certificate request, which involves two keys. It returns the key that is to be certified
+// keyToReport chooses which key to report for a certificate request, which involves two keys. It returns the key that is to be certified
 // if that key is a decoy. Otherwise it returns the issuing key, which is the request's subject.
-func (r *request) decoyOrSubject(s *fsm.State, certified string) fsm.KeyName {
+func (r *request) keyToReport(s *fsm.State, certified string) fsm.KeyName {
 	if name := fsm.KeyName(certified); s.Misuses().Decoy(name) {
 		return name
 	}
 	return fsm.KeyName(r.subject)
 }
 
-// namesKey reports whether the requests of a method name a key as their subject. Other methods name a class, a client or a group, which may
-// have the same name as a key and must not be mistaken for it.
-func namesKey(method string) bool {
+// hasKeyAsSubject reports whether the requests of a method name a key as their subject. Other methods name a class, a client or a group,
+// which may have the same name as a key and must not be mistaken for it.
+func hasKeyAsSubject(method string) bool {
 	service := path.Dir(method)
 	return slices.Contains([]string{"Keys", "Crypto", "Objects", "Wallets", "Issuers"}, service[strings.LastIndexByte(service, '.')+1:]) ||
 		method == vaultpb.Log_ProveKey_FullMethodName || method == vaultpb.Access_AnalyseIncident_FullMethodName

@@ -12,11 +12,11 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// Direct returns an HTTP route for a protocol that must read a request before it can identify the caller. The handler gets every
+// NewDirectRoute returns an HTTP route for a protocol that must read a request before it can identify the caller. The handler gets every
 // request that match accepts, with the URL path exactly as it was sent. The handler must limit how much it reads, call RunAs, and
 // send its reply through Release. Cookies and client certificates are ignored on this route, so a malicious web page gains nothing by
 // making a user's browser call it.
-func Direct(match func(*http.Request) bool, handler http.Handler) Route {
+func NewDirectRoute(match func(*http.Request) bool, handler http.Handler) Route {
 	return Route{match: match, Handler: handler, Public: true, Probe: func(*http.Request) bool { return true }}
 }
 

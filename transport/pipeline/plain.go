@@ -13,7 +13,7 @@ import (
 // the API's port. The handler must follow the rules that Direct documents. Use PlainHTTP only for a protocol that needs no credential and
 // protects its own messages, as Tang does.
 func (s *Pipeline) PlainHTTP(l net.Listener, handler http.Handler) Protocol {
-	p := s.HTTP(Direct(func(*http.Request) bool { return true }, handler))
+	p := s.HTTP(NewDirectRoute(func(*http.Request) bool { return true }, handler))
 	p.ALPN, p.Listener, p.plain = nil, l, true
 	return p
 }

@@ -49,7 +49,7 @@ type itemStream struct {
 	// steps counts the items started and the messages sent. stepsAtLastCheck is its value when the timer was last set. If the two are equal
 	// when the timer fires, the workers have made no progress.
 	steps, stepsAtLastCheck uint64
-	// timer runs recruitIfStalled. It is nil while no timer is set.
+	// timer runs addWorkerIfStalled. It is nil while no timer is set.
 	timer *time.Timer
 }
 
@@ -62,12 +62,12 @@ type answers struct {
 	since    time.Time
 }
 
-func (a *answers) full() bool { return len(a.replies) >= maxAnswers || a.bytes >= maxAnswerBytes }
+func (a *answers) isFull() bool { return len(a.replies) >= maxAnswers || a.bytes >= maxAnswerBytes }
 
 // RunStream serves a Stream call, and runs each item as a separate request. It continues until the client ends the stream or the client's
 // credential is no longer valid.
 func RunStream(stream grpc.ServerStream, handle ItemHandler) error {
-	in, err := itemsOf(stream.Context(), handle)
+	in, err := newItems(stream.Context(), handle)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (s *itemStream) enqueue(items []*vaultpb.Item) bool {
 		return false
 	}
 	s.queue = items
-	s.recruit()
+	s.addWorker()
 	for len(s.queue) > 0 && s.ctx.Err() == nil {
 		s.room.Wait()
 	}
@@ -177,9 +177,9 @@ func (s *itemStream) serve(burst bool) {
 	defer s.mu.Unlock()
 	for s.recruited = s.recruited && !burst; s.ctx.Err() == nil; {
 		switch {
-		case s.sendable() && (!s.runnable() || time.Since(s.out.since) > maxAnswerWait):
+		case s.canSend() && (!s.canRunItem() || time.Since(s.out.since) > maxAnswerWait):
 			s.send()
-		case s.runnable():
+		case s.canRunItem():
 			s.runNext()
 		case burst:
 			s.endIfDone()
@@ -194,14 +194,14 @@ func (s *itemStream) serve(burst bool) {
 	}
 }
 
-func (s *itemStream) sendable() bool { return len(s.out.replies) > 0 && !s.sending }
-func (s *itemStream) runnable() bool { return len(s.queue) > 0 && !s.out.full() }
+func (s *itemStream) canSend() bool    { return len(s.out.replies) > 0 && !s.sending }
+func (s *itemStream) canRunItem() bool { return len(s.queue) > 0 && !s.out.isFull() }
 
-// recruit gets one more worker to help with the queued items and unsent replies. It wakes an idle worker if there is one.
+// addWorker gets one more worker to help with the queued items and unsent replies. It wakes an idle worker if there is one.
 // Otherwise it starts an extra worker, provided that the client has a spare slot for a call in flight, which the worker then
 // occupies. The caller holds mu.
-func (s *itemStream) recruit() {
-	if s.recruited || s.ctx.Err() != nil || !s.runnable() && !s.sendable() {
+func (s *itemStream) addWorker() {
+	if s.recruited || s.ctx.Err() != nil || !s.canRunItem() && !s.canSend() {
 		return
 	}
 	if s.idle > 0 {
@@ -219,30 +219,30 @@ func (s *itemStream) recruit() {
 	}
 }
 
-// noteStep is called by a worker just before it unlocks mu to run an item or send a message. It makes sure that the remaining work does not
-// wait for this step. If the step is expected to be slow, noteStep recruits another worker at once. While work remains, it also sets a
-// timer, in case the step is slow unexpectedly.
-func (s *itemStream) noteStep(slow bool) {
+// addWorkerIfSlow is called by a worker just before it unlocks mu to run an item or send a message. It makes sure that the remaining work
+// does not wait for this step. If the step is expected to be slow, addWorkerIfSlow recruits another worker at once. While work remains, it
+// also sets a timer, in case the step is slow unexpectedly.
+func (s *itemStream) addWorkerIfSlow(slow bool) {
 	if s.steps++; slow {
-		s.recruit()
+		s.addWorker()
 	}
 	if s.timer == nil && (len(s.queue) > 0 || len(s.out.replies) > 0) {
-		s.stepsAtLastCheck, s.timer = s.steps, time.AfterFunc(maxAnswerWait, s.recruitIfStalled)
+		s.stepsAtLastCheck, s.timer = s.steps, time.AfterFunc(maxAnswerWait, s.addWorkerIfStalled)
 	}
 }
 
-// recruitIfStalled is called by the stream's timer. It recruits another worker if work is waiting, and no worker has started an item or a
+// addWorkerIfStalled is called by the stream's timer. It recruits another worker if work is waiting, and no worker has started an item or a
 // send since the timer was last set.
-func (s *itemStream) recruitIfStalled() {
+func (s *itemStream) addWorkerIfStalled() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ctx.Err() != nil || !s.runnable() && !s.sendable() {
+	if s.ctx.Err() != nil || !s.canRunItem() && !s.canSend() {
 		s.timer = nil
 		return
 	}
 	if s.steps == s.stepsAtLastCheck {
 		s.slow = true
-		s.recruit()
+		s.addWorker()
 	}
 	s.stepsAtLastCheck = s.steps
 	s.timer.Reset(maxAnswerWait)
@@ -255,7 +255,7 @@ func (s *itemStream) runNext() {
 		s.room.Signal()
 	}
 	s.running++
-	s.noteStep(s.slow || needsCurveOperation(item))
+	s.addWorkerIfSlow(s.slow || needsCurveOperation(item))
 	s.mu.Unlock()
 	began := time.Now()
 	reply, released, _ := s.runAsRequest(s.ctx, item) // an error is already included in the reply
@@ -278,12 +278,12 @@ func replySize(r *vaultpb.ItemReply) int {
 func (s *itemStream) send() {
 	out := s.out.take()
 	s.sending = true
-	s.noteStep(s.slow)
+	s.addWorkerIfSlow(s.slow)
 	s.mu.Unlock()
 	message := &call{visitor: s.outer.visitor, reply: replyOf(out.replies)}
 	message.released = make([]guard.Released, 0, len(out.replies))
 	for i, released := range out.released {
-		if stillAllowed(released) {
+		if canStillRelease(released) {
 			message.released = append(message.released, released...)
 		} else {
 			// The guard no longer allows this result, so fail only this item. If it were left to the final check at the socket, that check
@@ -312,9 +312,9 @@ func (a *answers) take() answers {
 	return taken
 }
 
-// stillAllowed asks the guard again whether results may be sent to the client. The results have waited in a queue, and use of their key may
-// have been stopped meanwhile.
-func stillAllowed(released []guard.Released) bool {
+// canStillRelease asks the guard again whether results may be sent to the client. The results have waited in a queue, and use of their key
+// may have been stopped meanwhile.
+func canStillRelease(released []guard.Released) bool {
 	for i := range released {
 		if released[i].Again() != nil {
 			return false

@@ -39,12 +39,12 @@ type server struct {
 	crypto   vaultpb.CryptoClient
 }
 
-// New returns the handler, for pipeline.Direct or Pipeline.PlainHTTP.
+// New returns the handler, for pipeline.NewDirectRoute or Pipeline.PlainHTTP.
 func New(p *pipeline.Pipeline) http.Handler { return server{p, vaultpb.NewCryptoClient(p.Client())} }
 
 // Route returns the route at the API's port.
 func Route(p *pipeline.Pipeline) pipeline.Route {
-	return pipeline.Direct(func(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, Prefix) }, New(p))
+	return pipeline.NewDirectRoute(func(r *http.Request) bool { return strings.HasPrefix(r.URL.Path, Prefix) }, New(p))
 }
 
 // request is what a path asks for.

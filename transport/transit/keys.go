@@ -90,7 +90,7 @@ func (r *request) getBriefKey(ctx context.Context) (*vaultpb.Key, error) {
 
 func (r *request) askForKey(ctx context.Context, asked *vaultpb.GetKeyRequest) (*vaultpb.Key, error) {
 	reply, err := r.keys.GetKey(ctx, asked)
-	if is := advice.KindOf(reply.GetKey()); err == nil && !is.ShownBy(fsm.ProtocolVault) {
+	if is := advice.KindOf(reply.GetKey()); err == nil && !is.IsVisibleTo(fsm.ProtocolVault) {
 		return nil, invalid("key %s is %s, and Vault's API cannot use such a key", r.key(), is.Noun)
 	}
 	return reply.GetKey(), err
@@ -208,7 +208,7 @@ func (r *request) walk(ctx context.Context, folder, after string, see func(strin
 			return err
 		}
 		for _, k := range page.GetItems() {
-			if !deleted(k) && advice.KindOf(k).ShownBy(fsm.ProtocolVault) && !see(strings.TrimPrefix(k.GetName(), req.Prefix), k) {
+			if !deleted(k) && advice.KindOf(k).IsVisibleTo(fsm.ProtocolVault) && !see(strings.TrimPrefix(k.GetName(), req.Prefix), k) {
 				return nil
 			}
 		}

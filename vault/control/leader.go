@@ -32,7 +32,7 @@ func (p *Plane) lead(ctx context.Context, from fsm.NodeID, asked proposal) (fsm.
 	if err := p.mayPropose(from, asked.Caller, e); err != nil {
 		return fsm.Result{}, err
 	}
-	if p.State().DependsOnUses(e.Command) != nil {
+	if p.State().KeyWhoseUsesAffect(e.Command) != nil {
 		_ = p.CollectUses(ctx, e.Command) // a missing node is asked again on the date, and its report can still hold the destruction
 		// The caller may have lost their rights meanwhile.
 		if err := p.mayPropose(from, asked.Caller, e); err != nil {

@@ -28,7 +28,7 @@ func (p *Plane) OnCollectUses(report func(context.Context, *fsm.Key) error) {
 // seconds or minutes later. For most commands it does nothing. The error names the nodes that did not confirm.
 func (p *Plane) CollectUses(ctx context.Context, c fsm.Command) error {
 	s := p.State()
-	k := s.DependsOnUses(c)
+	k := s.KeyWhoseUsesAffect(c)
 	if k == nil {
 		return nil
 	}
@@ -51,7 +51,7 @@ func checkRangeEndsNoHold(s *fsm.State, e fsm.Entry) error {
 	if !is || k == nil || signOff.Below > k.Primary || s.Remembers(e.Actor, e.RequestID) {
 		return nil
 	}
-	if first, found := s.Schedule().FirstHeld(k, signOff.Below); found {
+	if first, found := s.Schedule().FirstHeldVersion(k, signOff.Below); found {
 		return &Refused{Code: fsm.CodeState, Message: fmt.Sprintf(
 			"the destruction of key %s version %d is held for an officer, so a range must stop before it: sign off again, with --below %[2]d",
 			k.Name, first.Version)}

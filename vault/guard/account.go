@@ -60,7 +60,7 @@ func (a *account) spentBy(who *fsm.Actor) {
 
 // lastCaller is for reports of what was spent. It is empty below the feature level that takes it.
 func (a *account) lastCaller(s *fsm.State) fsm.Actor {
-	if who := a.caller.Load(); who != nil && s.Misuses().Recorded() {
+	if who := a.caller.Load(); who != nil && s.Misuses().AreSupported() {
 		return *who
 	}
 	return ""

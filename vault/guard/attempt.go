@@ -30,7 +30,7 @@ func (g *Guard) attempt(ctx context.Context, req Request, do func(context.Contex
 		// same condition as a signature.
 		again := req
 		again.Version = first.sel.Version.Version
-		if g.hold(ctx, &again, first, c, used) {
+		if g.addToBatch(ctx, &again, first, c, used) {
 			return first.selected(), used
 		}
 		second, err := g.release(ctx, again, first, c, used)
@@ -111,6 +111,6 @@ func (g *Guard) open(ctx context.Context, sel Selected) (Key, func(), error) {
 			key, err = g.cfg.Keys.port.Open(ctx, k)
 			return err
 		})
-		return key, g.reportOpening(sel, err)
+		return key, g.recordUnwrapResult(sel, err)
 	})
 }

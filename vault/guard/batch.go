@@ -67,9 +67,9 @@ func (in *group) add(item int, bytes uint64) {
 // errDecideSeparately means that a conditional grant now applies, so a decision about one use says nothing about the other uses.
 var errDecideSeparately = errors.New("the uses of the batch must be decided one by one")
 
-// hold adds a use to the request's Batch, which postpones its final check and its usage record until Batch.Release. It returns false if the
-// request has no Batch, or if this use needs a check and a record of its own.
-func (g *Guard) hold(ctx context.Context, req *Request, first verdict, c charge, used error) bool {
+// addToBatch adds a use to the request's Batch, which postpones its final check and its usage record until Batch.Release. It returns false
+// if the request has no Batch, or if this use needs a check and a record of its own.
+func (g *Guard) addToBatch(ctx context.Context, req *Request, first verdict, c charge, used error) bool {
 	b, _ := ctx.Value(BatchKey).(*Batch)
 	if b == nil || !first.remembered || first.sel.approval || first.sel.exception || !g.cfg.Uses.Counts() {
 		return false
@@ -136,7 +136,7 @@ func (g *Guard) repeat(ctx context.Context, b *Batch, req *Request, use func(con
 	again := *req
 	again.Version = first.sel.Version.Version
 	// hold can decline here only if the use failed with an error that reveals nothing about the key, so its result is ignored.
-	g.hold(ctx, &again, first, c, used)
+	g.addToBatch(ctx, &again, first, c, used)
 	return true, used
 }
 

@@ -32,7 +32,7 @@ func (g *Guard) Export(ctx context.Context, req Request, to hsm.Recipient, recor
 				wrapped, err = exporter.Export(ctx, k, to)
 				return err
 			})
-			if err = g.reportOpening(sel, err); err != nil {
+			if err = g.recordUnwrapResult(sel, err); err != nil {
 				return nil, err
 			}
 			return record(ctx, sel), nil

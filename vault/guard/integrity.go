@@ -42,9 +42,9 @@ type DamagedVersion struct {
 	Version fsm.Version
 }
 
-// Damaged returns the key versions that this node could not unwrap, sorted by key and version. It forgets a version that has been rewrapped
-// or removed, or whose destruction has been scheduled.
-func (g *Guard) Damaged() []DamagedVersion {
+// DamagedVersions returns the key versions that this node could not unwrap, sorted by key and version. It forgets a version that has been
+// rewrapped or removed, or whose destruction has been scheduled.
+func (g *Guard) DamagedVersions() []DamagedVersion {
 	s := g.cfg.State()
 	g.integrity.mu.Lock()
 	defer g.integrity.mu.Unlock()
@@ -103,22 +103,22 @@ func (g *Guard) noteFault(name fsm.KeyName, version fsm.Version, err error) {
 // with advice for the client.
 func (g *Guard) reportFault(sel Selected, err error) error {
 	g.noteFault(sel.Key.Name, sel.Version.Version, err)
-	return g.withNames(sel, err, "nothing was released, and another node may succeed; see: "+helpFault)
+	return g.annotateKeyError(sel, err, "nothing was released, and another node may succeed; see: "+helpFault)
 }
 
-func (g *Guard) withNames(sel Selected, err error, advice string) error {
+func (g *Guard) annotateKeyError(sel Selected, err error, advice string) error {
 	return fmt.Errorf("key %s version %d on node %s: %w; %s", sel.Key.Name, sel.Version.Version, g.cfg.Node, err, advice)
 }
 
-// reportOpening records the outcome of unwrapping a stored version, and explains a failure.
-func (g *Guard) reportOpening(sel Selected, err error) error {
+// recordUnwrapResult records the outcome of unwrapping a stored version, and explains a failure.
+func (g *Guard) recordUnwrapResult(sel Selected, err error) error {
 	switch {
 	case err == nil:
 		g.setDamaged(cacheID(sel), false)
 	case errors.Is(err, hsm.ErrIntegrity):
 		return g.reportFault(sel, err)
 	case errors.Is(err, hsm.ErrMaterial) && sel.Version.Imported:
-		return g.withNames(sel, err, "use a node with the kind of HSM that imported it")
+		return g.annotateKeyError(sel, err, "use a node with the kind of HSM that imported it")
 	// This case must follow the case for imported keys. An HSM may be able to rewrap imported material that it cannot use, and
 	// that is no integrity failure.
 	case errors.Is(err, errRewrapped):
@@ -130,7 +130,7 @@ func (g *Guard) reportOpening(sel Selected, err error) error {
 		if g.setDamaged(cacheID(sel), true) {
 			g.cfg.Logger.Error("a stored key is damaged", "key", sel.Key.Name, "version", sel.Version.Version, "err", err, "next", helpDamaged)
 		}
-		return g.withNames(sel, err, "the stored key is damaged, at least on this node; see: "+helpDamaged)
+		return g.annotateKeyError(sel, err, "the stored key is damaged, at least on this node; see: "+helpDamaged)
 	}
 	return err
 }
@@ -149,14 +149,14 @@ func (g *Guard) setDamaged(i id, damaged bool) (added bool) {
 }
 
 // reportRewrap records and explains a failure to rewrap a key during a rotation of the master key. If the key is stored in the catalog, it
-// calls reportOpening. A rotation also tries keys that are not stored yet, and those are never marked as damaged.
+// calls recordUnwrapResult. A rotation also tries keys that are not stored yet, and those are never marked as damaged.
 func (g *Guard) reportRewrap(w hsm.WrappedKey, err error) error {
 	if err == nil {
 		return nil
 	}
 	k, v := id{fsm.KeyID(w.Binding.KeyID), fsm.Version(w.Binding.Version), w.Binding.Generation}.find(g.cfg.State())
 	if v != nil && bytes.Equal(v.Blob, w.Blob) {
-		return g.reportOpening(Selected{Key: k, Version: v}, err)
+		return g.recordUnwrapResult(Selected{Key: k, Version: v}, err)
 	}
 	if errors.Is(err, hsm.ErrIntegrity) {
 		g.noteFault(fsm.KeyName(w.Binding.KeyID), fsm.Version(w.Binding.Version), err)
@@ -176,14 +176,14 @@ func (g *Guard) ProveNew(ctx context.Context, name fsm.KeyName, wrap func() (hsm
 		err = fmt.Errorf("%w: it cannot open the key that it has just wrapped (%s)", hsm.ErrIntegrity, err.Error())
 	}
 	if err != nil {
-		return hsm.WrappedKey{}, g.reportNew(name, err)
+		return hsm.WrappedKey{}, g.reportNewKeyFault(name, err)
 	}
 	return w, nil
 }
 
-// reportNew records a failed integrity check of a key that is not stored yet, and adds advice to the error. It returns
+// reportNewKeyFault records a failed integrity check of a key that is not stored yet, and adds advice to the error. It returns
 // any other error unchanged.
-func (g *Guard) reportNew(name fsm.KeyName, err error) error {
+func (g *Guard) reportNewKeyFault(name fsm.KeyName, err error) error {
 	if !errors.Is(err, hsm.ErrIntegrity) {
 		return err
 	}

@@ -40,7 +40,7 @@ func TestWhatRejectedMaterialIsBlamedOn(t *testing.T) {
 			}
 			_, err := g.Rewrap(t.Context(), guard.Wrapped(n.cluster, *k, k.Versions[0]))
 			want(t, err, hsm.ErrMaterial) // a rotation then skips the key, and leaves it to another node
-			if damaged, fault := g.Damaged(), g.Fault(); (len(damaged) > 0) != c.damaged || (fault != "") != c.faulty {
+			if damaged, fault := g.DamagedVersions(), g.Fault(); (len(damaged) > 0) != c.damaged || (fault != "") != c.faulty {
 				t.Errorf("the guard reports the keys %v and the fault %q", damaged, fault)
 			}
 		})

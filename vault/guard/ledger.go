@@ -160,7 +160,7 @@ func (g *Guard) charge(v verdict, bytes uint64) (charge, *account) {
 		}
 	}
 	if v.accounts.borrows {
-		if short := g.borrow(v); short != nil {
+		if short := g.chargeToLoan(v); short != nil {
 			c.refund()
 			return c, short
 		}

@@ -57,9 +57,9 @@ func (n *loan) countIdleSweep() bool {
 	return n.idle >= idleBoundSweeps
 }
 
-// borrow tries to charge one encryption to the key version's loan, and returns nil if it succeeds. If the version has no credit left,
+// chargeToLoan tries to charge one encryption to the key version's loan, and returns nil if it succeeds. If the version has no credit left,
 // borrow returns the version's account, to which this and all later encryptions must be charged.
-func (g *Guard) borrow(v verdict) *account {
+func (g *Guard) chargeToLoan(v verdict) *account {
 	id, n := accountID{v.sel.Key.ID, v.sel.Version.Version}, &v.accounts.tally.loan
 	for owed := n.owed.Load(); owed != loanClosed && owed < creditUnreserved; owed = n.owed.Load() {
 		if owed == 0 && !g.creditworthy(v.state, id) {

@@ -39,7 +39,7 @@ func (t *tally) noteUse(s *fsm.State, op fsm.Action, who fsm.Actor, chosen *fsm.
 		t.setCaller("")
 	} else {
 		t.setCaller(who)
-		urgent = urgent || s.Schedule().ReadWouldKeep(k, v, at)
+		urgent = urgent || s.Schedule().WouldKeepVersionIfRead(k, v, at)
 	}
 	t.note(int64(at))
 	if urgent {
@@ -49,7 +49,9 @@ func (t *tally) noteUse(s *fsm.State, op fsm.Action, who fsm.Actor, chosen *fsm.
 
 // isWrite reports whether an operation protects new data. No operation of a CA's key counts, because its old versions must
 // still sign revocation data.
-func isWrite(s *fsm.State, op fsm.Action, k *fsm.Key) bool { return s.Originates(op) && k.Issues == "" }
+func isWrite(s *fsm.State, op fsm.Action, k *fsm.Key) bool {
+	return s.NeedsActiveVersion(op) && k.Issues == ""
+}
 
 // setCaller remembers the version's latest caller. It stores a copy of the name, because a pointer into the cached decision would keep the
 // key's whole record in memory.
@@ -66,9 +68,9 @@ func (t *tally) caller() fsm.Actor {
 	return ""
 }
 
-// followsRewrap reports whether this node has seen a write with a replaced version, while the cluster believes that a rewrap has followed
-// the last such write. The cluster must hear of the new write, so that a sign-off of a range of versions skips this version again.
-func (t *tally) followsRewrap(s *fsm.State, id accountID) bool {
+// hasWriteAfterRewrap reports whether this node has seen a write with a replaced version, while the cluster believes that a rewrap has
+// followed the last such write. The cluster must hear of the new write, so that a sign-off of a range of versions skips this version again.
+func (t *tally) hasWriteAfterRewrap(s *fsm.State, id accountID) bool {
 	if t.wrote.Load() == 0 {
 		return false
 	}
@@ -76,11 +78,11 @@ func (t *tally) followsRewrap(s *fsm.State, id accountID) bool {
 	return reported.LastRewrap.After(reported.LateWrite)
 }
 
-// notePublic records an operation with a version's public key in the ledger, if the operation shows that the version is still needed. An
-// encryption shows this, because only the private key can decrypt the result. A verification does not, because it still works after the
+// notePublicKeyUse records an operation with a version's public key in the ledger, if the operation shows that the version is still needed.
+// An encryption shows this, because only the private key can decrypt the result. A verification does not, because it still works after the
 // private key is destroyed.
-func (g *Guard) notePublic(op fsm.Action, who fsm.Actor, sel Selected) {
-	if s := g.cfg.State(); s.FeatureLevel() >= fsm.FinishedLevel && s.Originates(op) {
+func (g *Guard) notePublicKeyUse(op fsm.Action, who fsm.Actor, sel Selected) {
+	if s := g.cfg.State(); s.FeatureLevel() >= fsm.FinishedLevel && s.NeedsActiveVersion(op) {
 		g.ledger.of(s, op, sel).tally.noteUse(s, op, who, sel.Key, &sel, fsm.TimeOf(g.cfg.Uses.Now()))
 	}
 }
@@ -118,7 +120,7 @@ func (l *ledger) applyRecoveredUses(s *fsm.State, id accountID, t *tally) {
 	reported, _ := s.Ledger().Record(id.key).Version(id.version)
 	for _, use := range uses {
 		switch op, at := fsm.Action(use.Action), fsm.TimeOf(use.Time); {
-		case isWrite(s, op, k) && unreportedLateWrite(s, k, reported, use):
+		case isWrite(s, op, k) && isUnreportedLateWrite(s, k, reported, use):
 			advance(&t.wrote, int64(max(at, k.ReplacedAt(id.version)+1)))
 			t.urgent.Store(true)
 		case op == fsm.OpRewrap && s.FeatureLevel() >= fsm.KeptLevel && at.After(max(reported.LastRewrap, k.ReplacedAt(id.version))):
@@ -133,9 +135,9 @@ func (l *ledger) applyRecoveredUses(s *fsm.State, id accountID, t *tally) {
 	}
 }
 
-// unreportedLateWrite reports whether a write in the usage log is a late write that the cluster does not know of yet. A write is late if it
-// used a key version after a newer version had replaced it.
-func unreportedLateWrite(s *fsm.State, k *fsm.Key, reported fsm.VersionUse, write usage.LastUse) bool {
+// isUnreportedLateWrite reports whether a write in the usage log is a late write that the cluster does not know of yet. A write is late if
+// it used a key version after a newer version had replaced it.
+func isUnreportedLateWrite(s *fsm.State, k *fsm.Key, reported fsm.VersionUse, write usage.LastUse) bool {
 	n, at := fsm.Version(write.Of.Version), fsm.TimeOf(write.Time)
 	replaced := k.ReplacedAt(n)
 	if at.After(reported.LastUsed) {

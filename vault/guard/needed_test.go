@@ -95,7 +95,7 @@ func (r reporter) readElsewhere() {
 
 func (r reporter) wantSkipped(wanted bool) {
 	r.t.Helper()
-	at := r.machine.State().Schedule().UnmovedWrite(r.key(), r.key().VersionRecord(1))
+	at := r.machine.State().Schedule().WriteMissedByRewrapAt(r.key(), r.key().VersionRecord(1))
 	if at.IsZero() == wanted {
 		r.t.Errorf("a range skips the version: %t, want %t", !wanted, wanted)
 	}

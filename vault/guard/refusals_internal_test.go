@@ -31,7 +31,7 @@ func TestNothingIsChargedToWhatWasClosed(t *testing.T) {
 			d.accounts.tally.loan.close()
 		}
 		g := &Guard{ledger: newLedger("n1", "boot")}
-		if borrowed := g.borrow(verdict{decision: d}) == nil; borrowed == closed {
+		if borrowed := g.chargeToLoan(verdict{decision: d}) == nil; borrowed == closed {
 			t.Errorf("closed %t: the loan was charged: %t", closed, borrowed)
 		}
 	}

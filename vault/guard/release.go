@@ -98,7 +98,7 @@ func (r *Request) outcome(used error) usage.Outcome {
 
 // CountPublic notes in the usage summary that a caller got a result from the public key of a version that Inspect has selected.
 func (g *Guard) CountPublic(ctx context.Context, caller policy.Principal, op fsm.Action, sel Selected) {
-	g.notePublic(op, caller.ID, sel)
+	g.notePublicKeyUse(op, caller.ID, sel)
 	g.cfg.Uses.CountPublic(usage.Entry{
 		Time: g.cfg.Uses.Now(), KeyID: string(sel.Key.ID), Version: uint32(sel.Version.Version), Action: string(op),
 		Principal: string(caller.ID), Address: usage.CallOf(ctx).Address,

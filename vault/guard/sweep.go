@@ -76,7 +76,7 @@ func (l *ledger) due(s *fsm.State, now time.Time) []fsm.UsedVersion {
 	stale := fsm.TimeOf(now.Add(-recordEvery))
 	return walk(&l.mu, l.tallies, func(id accountID, t *tally) (fsm.UsedVersion, bool) {
 		l.applyRecoveredUses(s, id, t)
-		if t.urgent.Load() || t.followsRewrap(s, id) {
+		if t.urgent.Load() || t.hasWriteAfterRewrap(s, id) {
 			return t.tell(s, id), true
 		}
 		// Uses wait for this lock, so the state is only searched for a version that may be due. Its time of last use never falls.

@@ -33,7 +33,7 @@ func (g *Guard) EncryptUnborn(ctx context.Context, name fsm.KeyName, id fsm.KeyI
 		return checkDecrypts(ctx, key, sealed, plaintext, aad)
 	})
 	if err != nil {
-		return nil, g.reportNew(name, err)
+		return nil, g.reportNewKeyFault(name, err)
 	}
 	return sealed, nil
 }

@@ -18,7 +18,7 @@ func (r Request) checkWalletRulesUnchanged(s *fsm.State) error {
 	if r.Rules == 0 {
 		return nil
 	}
-	if w := s.Wallets().Of(r.Name); w == nil || w.LastRestricted() != r.Rules {
+	if w := s.Wallets().Of(r.Name); w == nil || w.LastRestrictionIndex() != r.Rules {
 		return fmt.Errorf("%w: %w", ErrUnavailable, ErrRulesChanged)
 	}
 	return nil

@@ -59,7 +59,7 @@ func (i Issuer) authority(now time.Time) (authority, error) {
 		return authority{}, fmt.Errorf("%w: the certificate of %s, or one in its chain, expired on %s; issue a new one with: conclave ca create",
 			guard.ErrKeyState, i.Key, c.NotAfter.Time().Format(time.RFC3339))
 	}
-	if err := c.MayIssue(i.State); err != nil {
+	if err := c.CheckMayIssue(i.State); err != nil {
 		return authority{}, fmt.Errorf("%w: %w", guard.ErrKeyState, err)
 	}
 	by, err := parseChain(c)
@@ -382,9 +382,9 @@ func (a Authority) installable(s *fsm.State) error {
 		return nil
 	}
 	had, _ := s.Issuers().Of(a.Key).Chain(k.Primary)
-	afterStop := s.Issuers().MayCertify(a.Key, k.Primary, a.Issuer)
+	afterStop := s.Issuers().CheckMayCertify(a.Key, k.Primary, a.Issuer)
 	if a.Key == a.Issuer {
-		afterStop = s.Issuers().MayBecomeRoot(a.Key)
+		afterStop = s.Issuers().CheckMayBecomeRoot(a.Key)
 	}
 	if err := cmp.Or(had.Stands(s), afterStop); err != nil {
 		return fmt.Errorf("%w: %w", guard.ErrKeyState, err)

@@ -89,7 +89,7 @@ func (g *generation) life() time.Duration {
 		return order.Life
 	}
 	life := LifeOf(g.own)
-	if g.state.Issuers().CutShort(g.chain) {
+	if g.state.Issuers().IsCappedByParent(g.chain) {
 		return max(life, intermediateLife)
 	}
 	return life

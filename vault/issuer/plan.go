@@ -53,7 +53,7 @@ func (k *Keeper) Check(ctx context.Context, c policy.Principal, p Plan) (index u
 	}
 	if p.AutoRenew && p.Certificate != nil {
 		needs.Also = s.Concerned(fsm.SetRenewal{}).Also
-		admitted := s.AdmitsRenewal(c.ID, planned.Class, cmp.Or(p.Certificate.Life, intermediateLife))
+		admitted := s.CheckNewCARenewal(c.ID, planned.Class, cmp.Or(p.Certificate.Life, intermediateLife))
 		if err := cmp.Or(control.Refusal(admitted), policy.Authorize(s, c, fsm.ActionAutoRenew, needs)); err != nil {
 			return 0, err
 		}

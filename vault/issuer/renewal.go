@@ -53,7 +53,7 @@ func (k *Keeper) Renew(ctx context.Context, due fsm.Due, generate func(fsm.Versi
 	if at, _ := i.State.Schedule().NextRenewal(i.Record, fsm.TimeOf(now)); at.IsZero() || at.Time().After(now.Add(backdate)) {
 		return none, fmt.Errorf("%w: no renewal of %s is due", guard.ErrKeyState, i.Key)
 	}
-	owner, above, err := policy.Renewer(i.State, i.Record, fsm.TimeOf(now))
+	owner, above, err := policy.AuthorizeRenewal(i.State, i.Record, fsm.TimeOf(now))
 	if err != nil {
 		return none, fmt.Errorf("%w: %w", guard.ErrKeyState, err)
 	}

@@ -340,7 +340,7 @@ func readPEM(text string) (all []*x509.Certificate, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if blocks, err = textfile.WithoutPKCS7(blocks); err != nil {
+	if blocks, err = textfile.ExpandPKCS7(blocks); err != nil {
 		return nil, invalid("%w", err)
 	}
 	for _, block := range blocks {

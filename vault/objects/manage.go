@@ -117,5 +117,5 @@ func (o *Store) UniqueNamesIn(ctx context.Context, c policy.Principal, folder st
 	if err := policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Name: fsm.KeyName(folder), Class: fsm.ClassStandard}); err != nil {
 		return "", 0, err
 	}
-	return s.UniqueNamesIn(folder), s.Applied(), nil
+	return s.FolderRequiringUniqueNames(folder), s.Applied(), nil
 }

@@ -28,7 +28,7 @@ func Folders(s *fsm.State, p Principal, actions ...fsm.Action) []fsm.Scope {
 // first. The result is never empty: a caller whose rights name no path, such as an administrator, gets OwnFolder. A listed folder may still
 // be subject to a deny, so call Authorize too.
 func RankedFolders(s *fsm.State, p Principal, actions ...fsm.Action) [][]fsm.Scope {
-	return groupFolders(clientOf(s, p).ranks(actions), folderRank.compare)
+	return groupFolders(newKMIPClient(s, p).rankFolders(actions), folderRank.compare)
 }
 
 // groupFolders sorts folders by rank, and puts folders of equal rank into one list.
@@ -75,7 +75,7 @@ type kmipClient struct {
 	since map[fsm.Actor]uint64
 }
 
-func clientOf(s *fsm.State, p Principal) kmipClient {
+func newKMIPClient(s *fsm.State, p Principal) kmipClient {
 	c := kmipClient{role: p.ID.Role(), own: OwnFolder(p.ID), since: map[fsm.Actor]uint64{}}
 	Question{ID: p.ID, Groups: p.Groups}.his(s, func(byScope map[fsm.Scope][]*fsm.Grant) {
 		for _, grants := range byScope {
@@ -83,14 +83,14 @@ func clientOf(s *fsm.State, p Principal) kmipClient {
 		}
 	})
 	for _, g := range c.grants {
-		if c.gives(g, ClientActions()...) {
+		if c.isAllowGrantFor(g, ClientActions()...) {
 			c.since[g.By] = min(g.Index, cmp.Or(c.since[g.By], g.Index))
 		}
 	}
 	return c
 }
 
-func (c kmipClient) gives(g *fsm.Grant, actions ...fsm.Action) bool {
+func (c kmipClient) isAllowGrantFor(g *fsm.Grant, actions ...fsm.Action) bool {
 	return !g.Deny && slices.ContainsFunc(actions, func(a fsm.Action) bool { return g.Covers(a.Deed(), c.role) })
 }
 
@@ -98,7 +98,7 @@ func (c kmipClient) gives(g *fsm.Grant, actions ...fsm.Action) bool {
 // by administrators. Any other grant is ranked by when its grantor first gave this client a grant.
 func (c kmipClient) seniority(g *fsm.Grant) uint64 {
 	switch {
-	case !c.gives(g, ClientActions()...):
+	case !c.isAllowGrantFor(g, ClientActions()...):
 		return math.MaxUint64
 	case g.By.Role() == fsm.RoleAdministrator || g.Scope == c.own:
 		return 0
@@ -108,7 +108,7 @@ func (c kmipClient) seniority(g *fsm.Grant) uint64 {
 }
 
 func (c kmipClient) folderUseOf(g *fsm.Grant) folderUse {
-	switch creates := c.gives(g, fsm.ActionCreateObject); {
+	switch creates := c.isAllowGrantFor(g, fsm.ActionCreateObject); {
 	case creates && g.Scope == c.own:
 		return createsInOwnFolder
 	case creates:
@@ -120,9 +120,10 @@ func (c kmipClient) folderUseOf(g *fsm.Grant) folderUse {
 	}
 }
 
-// ranks returns the folders in which the client is granted any of the actions, each with the rank of its best grant. A right that names no
-// path, such as a grant on a class, counts as a right on OwnFolder. It is ignored if an equally or more senior grant names a folder.
-func (c kmipClient) ranks(actions []fsm.Action) map[fsm.Scope]folderRank {
+// rankFolders returns the folders in which the client is granted any of the actions, each with the rank of its best grant. A right that
+// names no path, such as a grant on a class, counts as a right on OwnFolder. It is ignored if an equally or more senior grant names a
+// folder.
+func (c kmipClient) rankFolders(actions []fsm.Action) map[fsm.Scope]folderRank {
 	ranks := map[fsm.Scope]folderRank{}
 	withPath := uint64(math.MaxUint64)
 	withoutPath := withPath
@@ -130,7 +131,7 @@ func (c kmipClient) ranks(actions []fsm.Action) map[fsm.Scope]folderRank {
 		withoutPath = 0
 	}
 	for _, g := range c.grants {
-		if !c.gives(g, actions...) {
+		if !c.isAllowGrantFor(g, actions...) {
 			continue
 		}
 		rank := folderRank{c.seniority(g), c.folderUseOf(g)}

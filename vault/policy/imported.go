@@ -17,15 +17,15 @@ func ImportedObjects(s *fsm.State, p Principal, identifier string) (found []*fsm
 		return nil
 	}
 	bySeniority := func(a, b folderRank) int { return cmp.Compare(a.seniority, b.seniority) }
-	for _, folders := range groupFolders(clientOf(s, p).ranks([]fsm.Action{fsm.ReadKey}), bySeniority) {
-		if found = importedIn(s, p, folders, identifier); len(found) > 0 {
+	for _, folders := range groupFolders(newKMIPClient(s, p).rankFolders([]fsm.Action{fsm.ReadKey}), bySeniority) {
+		if found = findImportedObjects(s, p, folders, identifier); len(found) > 0 {
 			break
 		}
 	}
 	return found
 }
 
-func importedIn(s *fsm.State, p Principal, folders []fsm.Scope, identifier string) (found []*fsm.Key) {
+func findImportedObjects(s *fsm.State, p Principal, folders []fsm.Scope, identifier string) (found []*fsm.Key) {
 	for _, folder := range folders {
 		for _, k := range s.ImportedObjects(folder, identifier) {
 			known := slices.ContainsFunc(found, func(have *fsm.Key) bool { return have.Name == k.Name }) // folders may be nested

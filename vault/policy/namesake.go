@@ -7,10 +7,10 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
-// ExplainNamesake explains a refusal to a user of an identity provider who is called NAME~N, because another account had NAME first. The
-// text says why the grants for NAME do not apply to them. It is empty for all other callers. It depends only on the caller, so adding it to
-// a refusal reveals nothing about keys.
-func ExplainNamesake(s *fsm.State, id fsm.Actor) string {
+// ExplainNameCollision explains a refusal to a user of an identity provider who is called NAME~N, because another account had NAME first.
+// The text says why the grants for NAME do not apply to them. It is empty for all other callers. It depends only on the caller, so adding
+// it to a refusal reveals nothing about keys.
+func ExplainNameCollision(s *fsm.State, id fsm.Actor) string {
 	a := s.Foreign().Vouching(id)
 	if a == nil || a.Provider == nil {
 		return ""

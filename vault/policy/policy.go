@@ -107,7 +107,7 @@ func Decide(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) (condition
 	if on.Key != nil {
 		on.Name = on.Key.Name
 	}
-	d := rightFor(s, p, a, on)
+	d := requiredRight(s, p, a, on)
 	switch {
 	case p.ByToken() && d.Has(fsm.Admits):
 		return false, fmt.Errorf("%w: an API token cannot give anyone access; call with a certificate", ErrDenied)
@@ -125,11 +125,11 @@ func Decide(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) (condition
 		switch conditional = conditional || answer.Conditional; {
 		case answer.denied != nil:
 			return false, fmt.Errorf("%w: deny %s forbids it (%s)%s",
-				ErrNotUser, answer.denied.ID(), answer.denied.Rule, q.WhyPresumed(answer.denied))
+				ErrNotUser, answer.denied.ID(), answer.denied.Rule, q.ExplainUnknownGroups(answer.denied))
 		case !answer.Allowed && answer.wantsFactor:
 			return false, fmt.Errorf("%w: your grant needs a second factor: %s", ErrDenied, fsm.ShowFactor)
 		case !answer.Allowed:
-			if why := ExplainNamesake(s, p.ID); why != "" {
+			if why := ExplainNameCollision(s, p.ID); why != "" {
 				return false, fmt.Errorf("%w: %s", refusal(d, on), why)
 			}
 			return false, refusal(d, on)

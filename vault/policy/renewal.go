@@ -9,13 +9,13 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
-// Renewer checks whether a CA can be renewed automatically. The renewal acts in the name of the owner of the CA's standing
+// AuthorizeRenewal checks whether a CA can be renewed automatically. The renewal acts in the name of the owner of the CA's standing
 // order, which is k.Renewal. Renewer returns that owner as a principal, together with the parent CA's chain, or an error that
 // says what prevents the renewal.
 //
 // Any valid credential of the owner is accepted, so the order outlives the credential with which it was given. An automatic renewal has no
 // network address. A grant that is limited to certain networks therefore does not allow it, and a deny for any network forbids it.
-func Renewer(s *fsm.State, k *fsm.Key, now fsm.Time) (Principal, fsm.Chain, error) {
+func AuthorizeRenewal(s *fsm.State, k *fsm.Key, now fsm.Time) (Principal, fsm.Chain, error) {
 	chain, err := s.Issuers().RenewalParent(k, now)
 	if err == nil {
 		err = checkLockout(s, k.Name, chain)
@@ -41,12 +41,12 @@ func Renewer(s *fsm.State, k *fsm.Key, now fsm.Time) (Principal, fsm.Chain, erro
 	return Principal{}, chain, fmt.Errorf("the order's owner, %s, may not %s", fsm.WhoOf(order.Owner), lacks)
 }
 
-// Successor returns the certificate chain of a CA's next version, if such a version is waiting to take over automatically. A waiting
+// NextVersionChain returns the certificate chain of a CA's next version, if such a version is waiting to take over automatically. A waiting
 // version already publishes its CRL.
-func Successor(s *fsm.State, k *fsm.Key) (fsm.Chain, bool) {
+func NextVersionChain(s *fsm.State, k *fsm.Key) (fsm.Chain, bool) {
 	signing, _ := s.Issuers().Signing(k.Name)
 	for _, c := range slices.Backward(s.Issuers().Of(k.Name).Chains) {
-		if c.Version > signing.Version && !k.SwitchAt(c.Version).IsZero() {
+		if c.Version > signing.Version && !k.StartsIssuingAt(c.Version).IsZero() {
 			return c, true
 		}
 	}
@@ -61,7 +61,7 @@ func SwitchObstacle(s *fsm.State, k *fsm.Key, next fsm.Chain) string {
 	}
 	signing, _ := s.Issuers().Signing(k.Name)
 	// A waiting version that is pre-active comes from an automatic renewal. Release 0.6 could make such a renewal under another root.
-	if byOrder := k.VersionRecord(next.Version).State == fsm.StatePreActive; byOrder && !next.SameRoot(signing) {
+	if byOrder := k.VersionRecord(next.Version).State == fsm.StatePreActive; byOrder && !next.HasSameRoot(signing) {
 		return fmt.Sprintf("version %d waits, because it is under another root; when the relying parties trust that root: %s",
 			next.Version, suggest.Command("conclave key activate %s --version %d", k.Name, next.Version))
 	}
@@ -75,26 +75,26 @@ type Blocked struct {
 	Obstacle string   // what prevents the step, and the command that fixes it
 }
 
-// BlockedStep reports whether a CA's next automatic step is blocked, and why. That step is the switch to a waiting version if there is one,
-// and otherwise the next automatic renewal.
-func BlockedStep(s *fsm.State, k *fsm.Key, now fsm.Time) (b Blocked, is bool) {
-	if next, waits := Successor(s, k); waits {
-		b = Blocked{At: k.SwitchAt(next.Version), Near: true, Obstacle: SwitchObstacle(s, k, next)}
+// BlockedRenewalStep reports whether a CA's next automatic step is blocked, and why. That step is the switch to a waiting version if there
+// is one, and otherwise the next automatic renewal.
+func BlockedRenewalStep(s *fsm.State, k *fsm.Key, now fsm.Time) (b Blocked, is bool) {
+	if next, waits := NextVersionChain(s, k); waits {
+		b = Blocked{At: k.StartsIssuingAt(next.Version), Near: true, Obstacle: SwitchObstacle(s, k, next)}
 	} else if b.At, b.Near = s.Schedule().NextRenewal(k, now); !b.At.IsZero() {
 		b.Obstacle = renewalObstacle(s, k, b.At, now)
 	}
 	return b, b.Obstacle != ""
 }
 
-// RenewalObstacle explains why a CA's next automatic step is blocked (see BlockedStep). It returns "" if the step is not blocked.
+// RenewalObstacle explains why a CA's next automatic step is blocked (see BlockedRenewalStep). It returns "" if the step is not blocked.
 func RenewalObstacle(s *fsm.State, k *fsm.Key, now fsm.Time) string {
-	b, _ := BlockedStep(s, k, now)
+	b, _ := BlockedRenewalStep(s, k, now)
 	return b.Obstacle
 }
 
 func renewalObstacle(s *fsm.State, k *fsm.Key, at, now fsm.Time) string {
 	order := k.Renewal
-	_, _, err := Renewer(s, k, now)
+	_, _, err := AuthorizeRenewal(s, k, now)
 	_, byState := s.Issuers().RenewalParent(k, now)
 	manual := "to renew it yourself: " + suggest.Command("conclave key rotate %s", k.Name) + ", then "
 	var lockout lockoutError

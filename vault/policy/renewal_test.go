@@ -20,7 +20,7 @@ func TestARenewalNeedsTheRightsOfItsOwner(t *testing.T) {
 		k, _ := c.state().Key("ca")
 		k.Renewal = new(*k.Renewal)
 		k.Renewal.Owner = owner.ID
-		p, _, err := policy.Renewer(c.state(), &k, fsm.TimeOf(time.Now()))
+		p, _, err := policy.AuthorizeRenewal(c.state(), &k, fsm.TimeOf(time.Now()))
 		return p, err
 	}
 	onParent := rule("", "issue-ca", "root")

@@ -84,7 +84,7 @@ func RenewalsBlockedBy(s *fsm.State, rule string) (warnings []string) {
 	issuers := s.Issuers()
 	for _, one := range issuers.All() {
 		k := s.KeyRecord(one.Key)
-		next, waits := Successor(s, k)
+		next, waits := NextVersionChain(s, k)
 		if !waits && k.Renewal == nil {
 			continue
 		}

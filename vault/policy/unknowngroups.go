@@ -22,15 +22,16 @@ func (p Principal) GroupsIn(s *fsm.State) Names {
 	return p.Groups
 }
 
-// Presumed reports whether g is a deny rule for a group that applies to an identity only because the identity's groups are unknown.
-func Presumed(g *fsm.Grant, who fsm.Who, groups Names) bool {
+// IsDeniedForUnknownGroups reports whether g is a deny rule for a group that applies to an identity only because the identity's groups are
+// unknown.
+func IsDeniedForUnknownGroups(g *fsm.Grant, who fsm.Who, groups Names) bool {
 	return groups == UnknownGroups && g.Deny && g.Who.IsGroup() && g.Who.Authority() == who.Authority()
 }
 
-// WhyPresumed explains that a deny rule applies only because the caller's groups are unknown (see Presumed). The text is meant to follow
-// the rule's name in a message. It is empty for any other rule.
-func (q Question) WhyPresumed(g *fsm.Grant) string {
-	if !Presumed(g, fsm.WhoOf(q.ID), q.Groups) {
+// ExplainUnknownGroups explains that a deny rule applies only because the caller's groups are unknown (see Presumed). The text is meant to
+// follow the rule's name in a message. It is empty for any other rule.
+func (q Question) ExplainUnknownGroups(g *fsm.Grant) string {
+	if !IsDeniedForUnknownGroups(g, fsm.WhoOf(q.ID), q.Groups) {
 		return ""
 	}
 	return fmt.Sprintf(": a deny for any group of %s applies, because the login's token had no groups claim; "+

@@ -196,14 +196,14 @@ type nodeSummary struct {
 // witnesses, which never use a key.
 func (u *Evidence) lookup(ctx context.Context, s *fsm.State, q usage.Lookup) []nodeSummary {
 	members := control.AskAll(ctx, u.plane, s, func(_ context.Context, n fsm.Node) nodeSummary {
-		return u.lookupAt(ctx, n, q) // use the outer ctx, because lookupMore sets a timeout for each request
+		return u.lookupOnNode(ctx, n, q) // use the outer ctx, because lookupMore sets a timeout for each request
 	})
 	members = slices.DeleteFunc(members, func(n nodeSummary) bool { return n.node.Witness })
-	return append(members, u.lookupFormer(ctx, s, members, q)...)
+	return append(members, u.lookupRemovedNodes(ctx, s, members, q)...)
 }
 
-// lookupAt queries a usage summary on one member, with as many requests as the keys in q need.
-func (u *Evidence) lookupAt(ctx context.Context, n fsm.Node, q usage.Lookup) nodeSummary {
+// lookupOnNode queries a usage summary on one member, with as many requests as the keys in q need.
+func (u *Evidence) lookupOnNode(ctx context.Context, n fsm.Node, q usage.Lookup) nodeSummary {
 	sum := nodeSummary{node: n}
 	for more := !n.Witness; more; more = sum.err == nil && sum.Keys < len(q.KeyIDs) {
 		sum.err = u.lookupMore(ctx, &sum, q)

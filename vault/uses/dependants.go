@@ -33,7 +33,7 @@ type VersionDependants struct {
 	Fate         fsm.Fate
 	Replaced     bool
 	LateWrite    fsm.Time // see fsm.KeyVersion.WrittenAt
-	UnmovedWrite fsm.Time // see fsm.Schedule.UnmovedWrite
+	UnmovedWrite fsm.Time // see fsm.Schedule.WriteMissedByRewrapAt
 
 	HeldBy       dependence.Obstacle
 	Certificates Unexpired
@@ -54,8 +54,8 @@ type VersionFinish struct {
 	Undecided bool
 }
 
-// FinishOf returns whether a version counts as no longer needed at the time now, and what evidence contradicts that.
-func FinishOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, now fsm.Time) VersionFinish {
+// AssessVersionFinish returns whether a version counts as no longer needed at the time now, and what evidence contradicts that.
+func AssessVersionFinish(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, now fsm.Time) VersionFinish {
 	schedule := s.Schedule()
 	f := VersionFinish{Finish: schedule.Finish(k, v), SignOff: v.SignOff, Undecided: schedule.UndecidedEvidence(k, v) != nil}
 	f.Finished = f.Finish.Reached(max(s.Time(), now))
@@ -73,7 +73,7 @@ type Unexpired struct {
 	Until fsm.Time
 }
 
-func unexpiredOf(s *fsm.State, name fsm.KeyName, now fsm.Time) map[fsm.Version]Unexpired {
+func countUnexpiredCertificates(s *fsm.State, name fsm.KeyName, now fsm.Time) map[fsm.Version]Unexpired {
 	all := map[fsm.Version]Unexpired{}
 	for c := range s.Issuers().IssuedBy(name, "") {
 		if had := all[c.Version]; c.NotAfter.After(now) {
@@ -88,7 +88,7 @@ func dependantsOf(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, record UseRecord)
 	d := VersionDependants{
 		Key: k.Name, Version: v.Version, State: v.State, VersionUse: record.Of(k.ID, v.Version),
 		RecordedSince: v.CreatedAt.Time(), HeldBy: dependence.OfKind(k.Kind()), Earlier: earlierCallers(s, k, v.Version, record),
-		LateWrite: v.WrittenAt, UnmovedWrite: s.Schedule().UnmovedWrite(k, v),
+		LateWrite: v.WrittenAt, UnmovedWrite: s.Schedule().WriteMissedByRewrapAt(k, v),
 	}
 	reported, _ := s.Ledger().Record(k.ID).Version(v.Version)
 	used := d.Overflow
@@ -173,6 +173,6 @@ func (d *VersionDependants) hideNames() {
 	d.Hidden, d.VersionUse, d.Earlier = true, VersionUse{}, nil
 	d.Remainder.Callers = nil
 	for i, gap := range d.Gaps {
-		d.Gaps[i] = gap.anonymous()
+		d.Gaps[i] = gap.withoutNodeName()
 	}
 }

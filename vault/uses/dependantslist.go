@@ -101,7 +101,7 @@ func (q DependantsQuery) versions(s *fsm.State, k *fsm.Key, from fsm.Version, no
 }
 
 // List reports what depends on the selected versions, for the keys that the caller may read. It names a version's callers only if
-// SeesCallers allows that. It never checks whether a key is a decoy, so neither its result nor any action based on it can reveal a decoy.
+// CanSeeCallers allows that. It never checks whether a key is a decoy, so neither its result nor any action based on it can reveal a decoy.
 func (ds *Dependants) List(ctx context.Context, c policy.Principal, q DependantsQuery) (DependantsPage, error) {
 	if err := q.validate(); err != nil {
 		return DependantsPage{}, err
@@ -130,9 +130,9 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 	for i := range keys.Keys {
 		k := &keys.Keys[i]
 		may := func(a fsm.Action) bool { return policy.Authorize(s, c, a, fsm.Resource{Name: k.Name, Key: k}) == nil }
-		names := SeesCallers(s, c, k)
-		certificates := unexpiredOf(s, k.Name, fsm.TimeOf(now))
-		remainders := remaindersOf(k, record)
+		names := CanSeeCallers(s, c, k)
+		certificates := countUnexpiredCertificates(s, k.Name, fsm.TimeOf(now))
+		remainders := estimateRemainingWork(k, record)
 		fates := s.Schedule().Fates(k, max(s.Time(), fsm.TimeOf(now)))
 		for _, v := range chosen[i] {
 			if lines >= maxDependantLines {
@@ -143,9 +143,9 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 			d.Ends, d.Certificates = v.ends, certificates[v.Version]
 			d.Remainder = remainders[v.Version]
 			d.addLostWrites(s, k)
-			d.VersionFinish = FinishOf(s, k, v.KeyVersion, fsm.TimeOf(now))
+			d.VersionFinish = AssessVersionFinish(s, k, v.KeyVersion, fsm.TimeOf(now))
 			d.Fate, d.Replaced = fates[v.Version-1], v.Version < k.Primary
-			d.Protected = s.NeedsOverride(k, v.Version, fsm.TimeOf(now)) != nil
+			d.Protected = s.CheckNotInUse(k, v.Version, fsm.TimeOf(now)) != nil
 			d.Obstacles = d.obstacles(s, k, idleSince)
 			if names {
 				policy.Note(ctx, fsm.ReadUses)
@@ -197,7 +197,7 @@ func (ds *Dependants) keysOf(ctx context.Context, c policy.Principal, q Dependan
 			return SelectedKeys{}, 0, fmt.Errorf("%w: the page token %.40q; list again from the beginning", control.ErrInvalid, q.Token)
 		}
 	}
-	k, index, err := ds.key(ctx, c, name, q.Request)
+	k, index, err := ds.readKey(ctx, c, name, q.Request)
 	if err == nil && q.Version != 0 && k.VersionRecord(q.Version) == nil {
 		err = fmt.Errorf("%w: key %s has no version %d", guard.ErrNotFound, name, q.Version)
 	}
@@ -208,9 +208,9 @@ func (ds *Dependants) keysOf(ctx context.Context, c policy.Principal, q Dependan
 	return page, from, err
 }
 
-// key returns the named key if the caller may read it. Approvers can instead name an approval request that they may see. That request must
-// be open, and must end or restrict the use of this key.
-func (ds *Dependants) key(ctx context.Context, c policy.Principal, name fsm.KeyName, request string) (fsm.Key, uint64, error) {
+// readKey returns the named key if the caller may read it. Approvers can instead name an approval request that they may see. That request
+// must be open, and must end or restrict the use of this key.
+func (ds *Dependants) readKey(ctx context.Context, c policy.Principal, name fsm.KeyName, request string) (fsm.Key, uint64, error) {
 	if request == "" {
 		return ds.plane.Key(ctx, c, name)
 	}

@@ -32,7 +32,7 @@
 //   - A use is counted once, although several nodes hold copies of a former node's summary. Another node's copy counts
 //     only if that node is in the roster.
 //   - Each question but Callers authorises its caller. A grant on a path shows only that path's records (usesreader.go),
-//     and SeesCallers decides who learns the names of a version's callers.
+//     and CanSeeCallers decides who learns the names of a version's callers.
 //   - Stored ciphertexts and offline verifiers leave no record, so no answer proves that a version is not needed.
 //
 // # Goroutines

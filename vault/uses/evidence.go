@@ -38,7 +38,7 @@ func New(cfg Config) *Evidence {
 	u.handovers = &handovers{plane: cfg.Control, uses: u}
 	u.answerPeers()
 	u.anchors.answerPeers()
-	u.handovers.answerPeers()
+	u.handovers.registerPeerHandlers()
 	return u
 }
 
@@ -51,9 +51,9 @@ func (u *Evidence) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// AnchorTrouble returns a warning if this node's usage log has recently lost records that an anchor (a committed head of the log) had
+// LostRecordsWarning returns a warning if this node's usage log has recently lost records that an anchor (a committed head of the log) had
 // covered. Otherwise it returns "".
-func (u *Evidence) AnchorTrouble() string { return u.anchors.trouble() }
+func (u *Evidence) LostRecordsWarning() string { return u.anchors.trouble() }
 
 // Catalog gives Dependants access to the keys. It is an interface because its implementation is in package vault,
 // which imports this package.

@@ -27,10 +27,10 @@ func formerNodeOf(o usage.Origin) fsm.Node {
 	}
 }
 
-// lookupFormer queries the usage summaries of removed nodes. Several members may hold a copy of the same summary, and it uses the
+// lookupRemovedNodes queries the usage summaries of removed nodes. Several members may hold a copy of the same summary, and it uses the
 // first copy that can be read.
-func (u *Evidence) lookupFormer(ctx context.Context, s *fsm.State, members []nodeSummary, q usage.Lookup) []nodeSummary {
-	origins, holders := u.holders(s, members)
+func (u *Evidence) lookupRemovedNodes(ctx context.Context, s *fsm.State, members []nodeSummary, q usage.Lookup) []nodeSummary {
+	origins, holders := u.findSummaryHolders(s, members)
 	all := make([]nodeSummary, len(origins))
 	var asking sync.WaitGroup
 	for i, o := range origins {
@@ -38,7 +38,7 @@ func (u *Evidence) lookupFormer(ctx context.Context, s *fsm.State, members []nod
 			q := q
 			q.Origin = o.ID()
 			for _, holder := range holders[q.Origin] {
-				all[i] = u.lookupAt(ctx, holder, q)
+				all[i] = u.lookupOnNode(ctx, holder, q)
 				if all[i].err == nil {
 					all[i].node = formerNodeOf(o)
 					return
@@ -50,16 +50,16 @@ func (u *Evidence) lookupFormer(ctx context.Context, s *fsm.State, members []nod
 	// Drop the summaries that could not be read. removalGaps reports them as missing.
 	all = slices.DeleteFunc(all, func(n nodeSummary) bool { return n.err != nil })
 	for i, n := range all {
-		if slices.ContainsFunc(members, n.continuedBy) || slices.ContainsFunc(all, n.continuedBy) {
+		if slices.ContainsFunc(members, n.isContinuedBy) || slices.ContainsFunc(all, n.isContinuedBy) {
 			all[i].Found = usage.Found{Origin: n.Origin}
 		}
 	}
 	return all
 }
 
-// holders finds out which members hold copies of removed nodes' usage summaries. It returns the summaries, and for each summary the members
-// that have it. If this node has a copy, it is listed first.
-func (u *Evidence) holders(s *fsm.State, members []nodeSummary) (origins []usage.Origin, _ map[usage.OriginID][]fsm.Node) {
+// findSummaryHolders finds out which members hold copies of removed nodes' usage summaries. It returns the summaries, and for each summary
+// the members that have it. If this node has a copy, it is listed first.
+func (u *Evidence) findSummaryHolders(s *fsm.State, members []nodeSummary) (origins []usage.Origin, _ map[usage.OriginID][]fsm.Node) {
 	holders := map[usage.OriginID][]fsm.Node{}
 	for _, m := range members {
 		local := m.node.ID == u.plane.Node
@@ -84,9 +84,9 @@ func (u *Evidence) holders(s *fsm.State, members []nodeSummary) (origins []usage
 	return origins, holders
 }
 
-// continuedBy detects a removed node that has joined again with its old usage log. It reports whether later is such a node's new summary,
+// isContinuedBy detects a removed node that has joined again with its old usage log. It reports whether later is such a node's new summary,
 // and n its old summary. In that case later already includes the uses in n.
-func (n nodeSummary) continuedBy(later nodeSummary) bool {
+func (n nodeSummary) isContinuedBy(later nodeSummary) bool {
 	sameLog := later.node.ID == n.node.ID && !n.Began.IsZero() && later.Began.Equal(n.Began)
 	return sameLog && later.err == nil && later.node.JoinedAt.After(n.node.JoinedAt)
 }

@@ -37,12 +37,12 @@ type handovers struct {
 	uses  *Evidence
 }
 
-func (h *handovers) answerPeers() {
+func (h *handovers) registerPeerHandlers() {
 	h.plane.BeforeBarrierEnds(h.startHandover)
 	// A summary contains callers' names. As with a lookup, HandleClient therefore serves only peers that may ask on behalf of clients.
 	control.HandleClient(h.plane, kindSummaryPart, h.uses.usage.SummaryPart)
 	control.Handle(h.plane, kindInherit, func(ctx context.Context, q inheritQuery) (struct{}, error) {
-		return struct{}{}, h.inherit(ctx, q.Removal)
+		return struct{}{}, h.inheritSummaries(ctx, q.Removal)
 	})
 }
 
@@ -113,9 +113,9 @@ func (h *handovers) askToInherit(ctx context.Context, index uint64, nodes []fsm.
 	return failed
 }
 
-// inherit copies usage summaries from the node that is being removed by the command at index. It copies that node's own summary, and also
-// the copies that the node holds for nodes that were removed earlier.
-func (h *handovers) inherit(ctx context.Context, index uint64) error {
+// inheritSummaries copies usage summaries from the node that is being removed by the command at index. It copies that node's own summary,
+// and also the copies that the node holds for nodes that were removed earlier.
+func (h *handovers) inheritSummaries(ctx context.Context, index uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 	defer cancel()
 	s, err := h.plane.Replica.WaitFor(ctx, func(s *fsm.State) bool { return s.Applied() >= index })
@@ -131,7 +131,7 @@ func (h *handovers) inherit(ctx context.Context, index uint64) error {
 	if n.Witness {
 		return log.Inherit(originOf(n), func([]byte) (usage.SummaryPart, error) { return usage.SummaryPart{}, nil })
 	}
-	offer := h.uses.lookupAt(ctx, n, usage.Lookup{})
+	offer := h.uses.lookupOnNode(ctx, n, usage.Lookup{})
 	if offer.err != nil {
 		return offer.err
 	}
@@ -143,7 +143,7 @@ func (h *handovers) inherit(ctx context.Context, index uint64) error {
 		for _, k := range s.Keys("", "", 0) {
 			q.KeyIDs = append(q.KeyIDs, string(k.ID))
 		}
-		all := h.uses.lookupAt(ctx, n, q)
+		all := h.uses.lookupOnNode(ctx, n, q)
 		return all.AsPart(), all.err
 	})
 }
@@ -199,7 +199,7 @@ func (h *handovers) catchUp(ctx context.Context, s *fsm.State) bool {
 		if n.ID == h.plane.Node || !control.Trusted(s, n.ID) {
 			continue
 		}
-		offer := h.uses.lookupAt(ctx, n, usage.Lookup{})
+		offer := h.uses.lookupOnNode(ctx, n, usage.Lookup{})
 		err := h.copyInherited(ctx, offer)
 		if err != nil && ctx.Err() == nil {
 			h.plane.Logger.Warn("the usage summaries of former nodes are not copied yet", "node", n.ID, "err", err)

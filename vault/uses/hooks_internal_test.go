@@ -10,5 +10,5 @@ import (
 
 // ReaderView is what a caller without usage.list sees of each record.
 func ReaderView(s *fsm.State, reader policy.Principal) func(usage.Entry) (usage.Entry, bool) {
-	return usesReader{s, reader}.view()
+	return usesReader{s, reader}.entryFilter()
 }

@@ -130,7 +130,7 @@ func (q *previewQuery) authorize(c policy.Principal, cmd fsm.Command) error {
 	case cmd == nil:
 		reader := usesReader{q.now, c}
 		q.reader = &c
-		q.sees = reader.sees
+		q.sees = reader.canSee
 		return reader.authorize(q.Key, refusal)
 	case q.sees(q.now.Concerned(cmd)) && (q.Key == "" || seesKey):
 		return nil

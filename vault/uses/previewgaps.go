@@ -46,8 +46,8 @@ func (g PreviewGap) lacksSummary() bool {
 // isOnlyInSummary reports whether the uses are missing only from the node's usage summary, so that its usage log may still have them.
 func (g PreviewGap) isOnlyInSummary() bool { return g.lacksSummary() || g.Cause == gapOverflow }
 
-// concerns reports whether the gap may hide uses of a key.
-func (g PreviewGap) concerns(k previewKey) bool {
+// mayHideUsesOf reports whether the gap may hide uses of a key.
+func (g PreviewGap) mayHideUsesOf(k previewKey) bool {
 	if g.Key != "" {
 		return g.Key == k.name
 	}
@@ -87,7 +87,7 @@ func gapsLeftAfterLogs(gaps []PreviewGap) (left []PreviewGap) {
 // page.UnknownGrants and page.Unanswered from the remaining gaps.
 func (q previewQuery) assessGaps(page *PreviewPage, keys []previewKey) {
 	if !q.Summary { // a summary serves as the record of an incident, so it keeps every gap
-		page.Gaps = slices.DeleteFunc(page.Gaps, func(g PreviewGap) bool { return !slices.ContainsFunc(keys, g.concerns) })
+		page.Gaps = slices.DeleteFunc(page.Gaps, func(g PreviewGap) bool { return !slices.ContainsFunc(keys, g.mayHideUsesOf) })
 	}
 	page.UnknownGrants = grantsInGaps(q.now, keys, page.Gaps)
 	for _, g := range page.Gaps {
@@ -108,7 +108,7 @@ func grantsInGaps(s *fsm.State, keys []previewKey, gaps []PreviewGap) []string {
 	anyAction := map[fsm.Scope]bool{}
 	for _, k := range keys {
 		for _, g := range gaps {
-			if g.Brief() || !g.concerns(k) {
+			if g.Brief() || !g.mayHideUsesOf(k) {
 				continue
 			}
 			for _, scope := range k.scopes() {

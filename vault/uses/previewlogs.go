@@ -52,7 +52,7 @@ func (u *Evidence) readLogs(ctx context.Context, t *previewTally, token string) 
 			ofOneKey := use.Kind == usage.KindUse && use.KeyID != ""
 			wanted := slices.Contains(f.Outcomes, use.Outcome) && strings.HasPrefix(use.Key, f.Prefix)
 			if ofOneKey && wanted && t.sees(t.now.OfKey(fsm.KeyName(use.Key))) {
-				t.add(use.Node, use.asPast(), usage.Tally{Count: use.Uses(), First: use.Time, Last: use.Time})
+				t.add(use.Node, use.asPastCall(), usage.Tally{Count: use.Uses(), First: use.Time, Last: use.Time})
 			}
 		}
 		if out.Next == "" || len(t.lines) >= previewLines {
@@ -62,7 +62,7 @@ func (u *Evidence) readLogs(ctx context.Context, t *previewTally, token string) 
 	return out, nil
 }
 
-func (use Use) asPast() access.Past {
+func (use Use) asPastCall() access.Past {
 	from, _ := netip.ParseAddrPort(use.Address) // a node's own uses have no address
 	return access.Past{
 		Call: policy.Call{From: from.Addr().Unmap().WithZone(""), At: fsm.TimeOf(use.Time)},

@@ -54,7 +54,7 @@ func (u *Evidence) previewSummaries(ctx context.Context, q previewQuery, token s
 	}
 	page.Gaps = slices.Concat(gaps, page.Gaps)
 
-	if token == "" && page.Next == "" && tally.logsKnowMore(nodes, page.Gaps) {
+	if token == "" && page.Next == "" && tally.shouldReadLogs(nodes, page.Gaps) {
 		if exact := u.tallyWholeLogs(ctx, q); exact != nil {
 			tally = exact
 			page.Gaps = gapsLeftAfterLogs(page.Gaps)
@@ -111,9 +111,9 @@ func (t *previewTally) addKey(k previewKey, lines []nodeLine) (gaps []PreviewGap
 	return gaps
 }
 
-// logsKnowMore reports whether it is worth reading the usage logs in addition to the summaries. That is so if the summaries gave an inexact
-// result, and all logs are reachable and short.
-func (t *previewTally) logsKnowMore(nodes []nodeSummary, gaps []PreviewGap) bool {
+// shouldReadLogs reports whether it is worth reading the usage logs in addition to the summaries. That is so if the summaries gave an
+// inexact result, and all logs are reachable and short.
+func (t *previewTally) shouldReadLogs(nodes []nodeSummary, gaps []PreviewGap) bool {
 	slow := func(n nodeSummary) bool {
 		return n.Records > exactRecords || (n.err != nil && !errors.Is(n.err, errNoSummary))
 	}

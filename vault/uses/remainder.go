@@ -19,8 +19,8 @@ type Remainder struct {
 	Callers []fsm.Actor
 }
 
-// remaindersOf estimates, for each version of a key, how much work has not yet moved to a later version.
-func remaindersOf(k *fsm.Key, record UseRecord) map[fsm.Version]Remainder {
+// estimateRemainingWork estimates, for each version of a key, how much work has not yet moved to a later version.
+func estimateRemainingWork(k *fsm.Key, record UseRecord) map[fsm.Version]Remainder {
 	all := map[fsm.Version]Remainder{}
 	signedLater := map[fsm.Actor]bool{}
 	for _, v := range slices.Backward(k.Versions) {

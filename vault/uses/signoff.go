@@ -35,7 +35,7 @@ type SignedOff struct {
 func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.SignOff, dry bool) (SignedOff, error) {
 	s, err := ds.plane.CurrentFor(ctx, c, fsm.ListKeys, fsm.Resource{})
 	if err == nil {
-		s, err = ds.withLatestUses(ctx, s, c, cmd, dry)
+		s, err = ds.stateWithLatestUses(ctx, s, c, cmd, dry)
 	}
 	if err != nil {
 		return SignedOff{}, err
@@ -43,7 +43,7 @@ func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.Re
 	var out SignedOff
 	if k := s.KeyRecord(cmd.Name); k != nil && cmd.Version == 0 {
 		cmd.Grant = policy.SignOffGrant(s, c, k)
-		if first, stops := rangeStop(s, c, k, cmd.Below); stops {
+		if first, stops := firstVersionToSkip(s, c, k, cmd.Below); stops {
 			cmd.Below = first.Version
 			out.Skipped = []fsm.Skipped{first}
 			out.Stopped = true
@@ -61,7 +61,7 @@ func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.Re
 	}
 	out.addVersions(s, cmd, ds.plane.Clock.Stamp(ctx))
 	out.addCallers(s, c.ID, ds.callers(ctx, []fsm.KeyID{out.Key.ID}))
-	if !SeesCallers(s, c, &out.Key) {
+	if !CanSeeCallers(s, c, &out.Key) {
 		out.Others = nil
 	}
 	if dry { // return the key as it is now, without the effect of the dry run
@@ -72,24 +72,24 @@ func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.Re
 	return out, nil
 }
 
-// rangeStop decides whether a sign-off of all versions below a number must stop early. If so, it returns the first version that
+// firstVersionToSkip decides whether a sign-off of all versions below a number must stop early. If so, it returns the first version that
 // the sign-off must not cover.
-func rangeStop(s *fsm.State, c policy.Principal, k *fsm.Key, below fsm.Version) (first fsm.Skipped, stops bool) {
+func firstVersionToSkip(s *fsm.State, c policy.Principal, k *fsm.Key, below fsm.Version) (first fsm.Skipped, stops bool) {
 	if below > k.Primary { // Apply refuses such a range, and shortening it would hide the caller's mistake
 		return fsm.Skipped{}, false
 	}
 	// Below fsm.KeptLevel, a single version cannot be signed off by its number. An officer must therefore be able to overrule the evidence
 	// of use with a range, which stops only for a caller who relies on a sign-off grant.
-	if first, stops = s.Schedule().FirstDisputed(k, below); stops {
+	if first, stops = s.Schedule().FirstStillNeededVersion(k, below); stops {
 		return first, policy.ReliesOnSignOff(s, c, k)
 	}
-	return s.Schedule().FirstHeld(k, below)
+	return s.Schedule().FirstHeldVersion(k, below)
 }
 
-// withLatestUses makes the nodes report their latest uses of the key, and returns a state that includes them. It does so only if
+// stateWithLatestUses makes the nodes report their latest uses of the key, and returns a state that includes them. It does so only if
 // this node decides which versions the sign-off covers: in a dry run, or below fsm.KeptLevel. Otherwise the leader collects the
 // uses, and s is returned unchanged.
-func (ds *Dependants) withLatestUses(
+func (ds *Dependants) stateWithLatestUses(
 	ctx context.Context, s *fsm.State, c policy.Principal, cmd fsm.SignOff, dry bool,
 ) (*fsm.State, error) {
 	leaderDecides := !dry && s.FeatureLevel() >= fsm.KeptLevel
@@ -147,11 +147,11 @@ func (out *SignedOff) addCallers(s *fsm.State, signer fsm.Actor, record UseRecor
 	}
 }
 
-// SeesCallers reports whether a reader may learn who has used a key. This includes a reader with a sign-off grant, because they sign off on
-// behalf of the key's callers.
-func SeesCallers(s *fsm.State, reader policy.Principal, k *fsm.Key) bool {
+// CanSeeCallers reports whether a reader may learn who has used a key. This includes a reader with a sign-off grant, because they sign off
+// on behalf of the key's callers.
+func CanSeeCallers(s *fsm.State, reader policy.Principal, k *fsm.Key) bool {
 	return policy.Authorize(s, reader, fsm.ReadUses, fsm.Resource{}) == nil ||
 		policy.Authorize(s, reader, fsm.ReadGrants, fsm.Resource{Name: k.Name, Key: k}) == nil ||
-		usesReader{s, reader}.sees(fsm.Resource{Key: k}) ||
+		usesReader{s, reader}.canSee(fsm.Resource{Key: k}) ||
 		policy.SignOffGrant(s, reader, k) != ""
 }

@@ -270,7 +270,7 @@ func CheckUseFilter(f UseFilter) error {
 func (u *Evidence) Log() *usage.Log { return u.usage }
 
 func (u *Evidence) answerPeers() {
-	control.HandleClient(u.plane, kindReaderUses, u.answerReader)
+	control.HandleClient(u.plane, kindReaderUses, u.serveLogPage)
 	control.HandleClient(u.plane, kindUses, func(ctx context.Context, q usage.Query) (usage.Page, error) {
 		if q.Lookup != nil {
 			found, err := u.usage.Lookup(ctx, *q.Lookup)

@@ -35,18 +35,18 @@ type readerQuery struct {
 	Reader policy.Principal
 }
 
-func (r usesReader) sees(on fsm.Resource) bool {
+func (r usesReader) canSee(on fsm.Resource) bool {
 	return policy.Authorize(r.state, r.who, fsm.ReadKeyUses, on) == nil
 }
 
-func (r usesReader) seesAllOf(scope fsm.Scope) bool {
-	return r.sees(fsm.Resource{Scopes: []fsm.Scope{scope}})
+func (r usesReader) canSeeAllOf(scope fsm.Scope) bool {
+	return r.canSee(fsm.Resource{Scopes: []fsm.Scope{scope}})
 }
 
 // authorize checks that the reader may see the uses of a key. If key is empty, they must be allowed to see the uses of at least some keys.
 // ofAll is the error that the reader got for the cluster-wide right usage.list. The result does not reveal whether the key exists.
 func (r usesReader) authorize(key fsm.KeyName, ofAll error) error {
-	if (key != "" && r.sees(r.state.OfKey(key))) || (key == "" && r.seesAny()) {
+	if (key != "" && r.canSee(r.state.OfKey(key))) || (key == "" && r.canSeeAny()) {
 		return nil
 	}
 	if !errors.Is(ofAll, policy.ErrRole) { // for example a deny rule, so advising a grant would not help
@@ -55,27 +55,27 @@ func (r usesReader) authorize(key fsm.KeyName, ofAll error) error {
 	return fmt.Errorf("%w on '*'; for the keys of one path, a grant of %s on that path is enough", ofAll, fsm.ReadKeyUses)
 }
 
-// seesAny reports whether the reader may see the uses of any key, once deny rules and conditions are applied. If not, the reader must be
+// canSeeAny reports whether the reader may see the uses of any key, once deny rules and conditions are applied. If not, the reader must be
 // refused, because they would take an empty answer to mean that there were no uses.
-func (r usesReader) seesAny() bool {
-	granted := policy.GrantedOn(r.state, r.who, fsm.ReadKeyUses)
+func (r usesReader) canSeeAny() bool {
+	granted := policy.GrantedScopes(r.state, r.who, fsm.ReadKeyUses)
 	if len(granted) == 0 {
 		return false
 	}
-	if slices.ContainsFunc(granted, r.seesAllOf) {
+	if slices.ContainsFunc(granted, r.canSeeAllOf) {
 		return true
 	}
 	mayReach := policy.Sieve(r.state, r.who, fsm.ReadKeyUses)
 	for k := range r.state.Walk(fsm.KeyWalk{Destroyed: true}) {
-		if mayReach(k) && r.sees(fsm.Resource{Key: k}) {
+		if mayReach(k) && r.canSee(fsm.Resource{Key: k}) {
 			return true
 		}
 	}
 	return false
 }
 
-// view returns the filter, for usage.Query.View, that hides or redacts the usage records which the reader may not see.
-func (r usesReader) view() func(usage.Entry) (usage.Entry, bool) {
+// entryFilter returns the filter, for usage.Query.View, that hides or redacts the usage records which the reader may not see.
+func (r usesReader) entryFilter() func(usage.Entry) (usage.Entry, bool) {
 	decided := map[string]bool{}
 	return func(e usage.Entry) (usage.Entry, bool) {
 		switch {
@@ -91,7 +91,7 @@ func (r usesReader) view() func(usage.Entry) (usage.Entry, bool) {
 		visible, known := decided[e.KeyID]
 		if !known {
 			k, _ := r.state.KeyByID(fsm.KeyID(e.KeyID))
-			visible = r.sees(r.state.OfKey(cmp.Or(k.Name, fsm.KeyName(e.Key), fsm.KeyName(e.KeyID))))
+			visible = r.canSee(r.state.OfKey(cmp.Or(k.Name, fsm.KeyName(e.Key), fsm.KeyName(e.KeyID))))
 			decided[e.KeyID] = visible
 		}
 		e.Missing = 0 // Missing counts refusals for all keys, including hidden keys
@@ -108,12 +108,12 @@ func (u *Evidence) askLogPage(ctx context.Context, node fsm.NodeID, q usage.Quer
 	return control.Ask[usage.Page](ctx, u.plane, node, kindReaderUses, readerQuery{q, *reader})
 }
 
-func (u *Evidence) answerReader(ctx context.Context, q readerQuery) (usage.Page, error) {
+func (u *Evidence) serveLogPage(ctx context.Context, q readerQuery) (usage.Page, error) {
 	s, err := u.plane.Current(ctx) // this node may not have applied the grant yet
 	if err != nil {
 		return usage.Page{}, err
 	}
-	q.Query.View = usesReader{s, q.Reader}.view()
+	q.Query.View = usesReader{s, q.Reader}.entryFilter()
 	return u.local(q.Query)
 }
 
@@ -121,7 +121,7 @@ func (u *Evidence) answerReader(ctx context.Context, q readerQuery) (usage.Page,
 // names only the keys and the grants that the reader can list.
 func (r usesReader) markHidden(page *PreviewPage, prefix string) {
 	for _, g := range access.Visible(r.state, r.who) {
-		if !g.Deny && !r.seesAllOf(g.Scope) {
+		if !g.Deny && !r.canSeeAllOf(g.Scope) {
 			page.Grants = append(page.Grants, g.ID()) // listed as used too, because release 0.5 ignores UnknownGrants
 			page.UnknownGrants = append(page.UnknownGrants, g.ID())
 		}
@@ -141,7 +141,7 @@ func (r usesReader) hiddenKeys(prefix string) (names []fsm.KeyName) {
 	mayReach := policy.Sieve(r.state, r.who, fsm.ReadKey)
 	for k := range r.state.Walk(fsm.KeyWalk{Prefix: prefix, Destroyed: true}) {
 		on := fsm.Resource{Key: k}
-		if k.Name.Own() || !mayReach(k) || r.sees(on) || policy.Authorize(r.state, r.who, fsm.ReadKey, on) != nil {
+		if k.Name.Own() || !mayReach(k) || r.canSee(on) || policy.Authorize(r.state, r.who, fsm.ReadKey, on) != nil {
 			continue
 		}
 		if len(names) == maxHiddenKeys {

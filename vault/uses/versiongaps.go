@@ -73,5 +73,5 @@ func (d *VersionDependants) mayHideUses(since time.Time) bool {
 	})
 }
 
-// anonymous returns the gap without the name of its node.
-func (g UseGap) anonymous() UseGap { return UseGap{Gap: g.Gap, ledger: g.ledger} }
+// withoutNodeName returns the gap without the name of its node.
+func (g UseGap) withoutNodeName() UseGap { return UseGap{Gap: g.Gap, ledger: g.ledger} }

@@ -166,7 +166,7 @@ func (c *Cluster) BackupKey() *ceremony.BackupIdentity {
 	}
 	secret, err := ceremony.Combine(shares, m.Commitments, Threshold)
 	c.must(err)
-	key, err := ceremony.BackupKey(secret, c.ID, m.Generation, m.PostQuantum())
+	key, err := ceremony.BackupKey(secret, c.ID, m.Generation, m.IsPostQuantum())
 	c.must(err)
 	return key
 }

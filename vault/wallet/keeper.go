@@ -140,7 +140,7 @@ func (k *Keeper) account(w Wallet) (account, error) {
 	if len(public) == 0 {
 		return account{}, fmt.Errorf("%w: wallet %s is being destroyed", guard.ErrKeyState, w.Key.Name)
 	}
-	a, err := openAccount(w.Account, public, w.Range(), w.Rules.Descriptor)
+	a, err := openAccount(w.Account, public, w.AddressCount(), w.Rules.Descriptor)
 	if err = cmp.Or(k.plane.CheckKey(w.Key.Name), err); err != nil { // a damaged public key gives addresses that nobody can spend from
 		return account{}, err
 	}

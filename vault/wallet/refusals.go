@@ -50,7 +50,7 @@ func (j job) towardsStop(r Request, refusal *control.Refused) (_ fsm.CountRefusa
 	if refusal.Code != fsm.CodeDenied || j.assessment.Routine {
 		return fsm.CountRefusal{}, false
 	}
-	count := fsm.RefusalOf(j.use.Name, j.intentHash(r), refusal.Message)
+	count := fsm.NewCountRefusal(j.use.Name, j.intentHash(r), refusal.Message)
 	return count, j.state.Wallets().Counts(count)
 }
 

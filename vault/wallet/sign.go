@@ -52,7 +52,7 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 	if w.AwaitsDescriptor() {
 		return j, &control.Refused{Code: fsm.CodeState, Message: w.WhyIncomplete()}
 	}
-	j.use = guard.Request{Caller: c, Op: w.Key.SigningAction(), Name: name, Bytes: uint64(r.Size()), Rules: w.LastRestricted()}
+	j.use = guard.Request{Caller: c, Op: w.Key.SigningAction(), Name: name, Bytes: uint64(r.Size()), Rules: w.LastRestrictionIndex()}
 	if j.account, err = k.account(w); err != nil {
 		return j, err
 	}
@@ -61,9 +61,9 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 		return j, err
 	}
 	if j.HasID != nil {
-		s.Wallets().Rejoin(&j.Command, j.HasID)
+		s.Wallets().MatchRestoredSpend(&j.Command, j.HasID)
 	}
-	j.assessment = s.Wallets().Vet(&j.Command, j.use.Op, c.ID)
+	j.assessment = s.Wallets().AssessBeforeProposal(&j.Command, j.use.Op, c.ID)
 	j.Warnings = append(j.Warnings, j.retryWarnings()...)
 	now, _ := k.plane.Clock.Known() // the state of an idle cluster has an old time
 	j.untimely = j.judgeExpiration(max(s.Time(), fsm.TimeOf(now)))

@@ -55,7 +55,7 @@ func (s *simulation) state() *fsm.State { return s.machine.Publish().At(s.now) }
 
 func (s *simulation) commit(by policy.Principal, command fsm.Command) fsm.Result {
 	e := fsm.Entry{Command: command, Actor: by.ID, Credential: by.Credential, Time: s.now}
-	if !fsm.Repeatable(command) {
+	if !fsm.IsRepeatable(command) {
 		e.RequestID = fsm.RequestID(warrant.NewRequestID(s.now.Time()))
 	}
 	encoded, err := fsm.EncodeEntry(e)
@@ -98,11 +98,11 @@ func (s *simulation) approve(r *fsm.ChangeRequest) {
 
 // history returns the entry of a transaction in the wallet's history.
 func (s *simulation) history(id string) fsm.SignedTransaction {
-	i := slices.IndexFunc(s.events, func(e fsm.Event) bool { return e.SignedByWallet() && fsm.ReadSigned(e).ID == id })
+	i := slices.IndexFunc(s.events, func(e fsm.Event) bool { return e.SignedByWallet() && fsm.ParseSignedTransaction(e).ID == id })
 	if i < 0 {
 		s.t.Fatalf("the history lacks transaction %q", id)
 	}
-	return fsm.ReadSigned(s.events[i])
+	return fsm.ParseSignedTransaction(s.events[i])
 }
 
 // restore begins a new epoch from a backup, with the log that was written since. The wallet is then held.

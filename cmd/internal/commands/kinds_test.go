@@ -196,7 +196,7 @@ func (w kindsCluster) servesVault(is *fsm.KeyKind, name string) {
 	body, err := io.ReadAll(answer.Body)
 	w.check(err)
 	w.check(answer.Body.Close())
-	if (answer.StatusCode == http.StatusOK) != is.ShownBy(fsm.ProtocolVault) {
+	if (answer.StatusCode == http.StatusOK) != is.IsVisibleTo(fsm.ProtocolVault) {
 		w.Errorf("Vault's API answers %d: %s", answer.StatusCode, body)
 	}
 }

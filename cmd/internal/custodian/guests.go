@@ -67,7 +67,7 @@ func (g *guest) receive(offers []*vaultpb.CardOffer) error {
 		if !bytes.Equal(o.GetTicket(), g.invitation.Ticket()) {
 			continue
 		}
-		c, err := g.invitation.CardOf(ceremony.Offer{Card: o.GetCard(), Proof: o.GetProof()})
+		c, err := g.invitation.VerifyOffer(ceremony.Offer{Card: o.GetCard(), Proof: o.GetProof()})
 		switch {
 		case err != nil:
 			return fmt.Errorf("%w: %w", ErrShown, err)

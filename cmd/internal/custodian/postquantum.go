@@ -75,7 +75,7 @@ func (g *dealing) awaitShare(ctx context.Context, c fsm.Ceremony, p *participant
 	undealt := func() bool {
 		return slices.ContainsFunc(c.CustodiansWithoutShare(), func(e fsm.EntropyCommitment) bool { return e.Custodian == p.Name() })
 	}
-	if c.Purpose != fsm.PurposeCustodians || !undealt() || !c.Deal.PostQuantum() {
+	if c.Purpose != fsm.PurposeCustodians || !undealt() || !c.Deal.IsPostQuantum() {
 		return c, nil
 	}
 	in := &vaultpb.CommitEntropyRequest{RequestId: p.commitRequest, Ceremony: string(c.ID), Custodian: string(p.Name())}
@@ -106,7 +106,7 @@ func (g *dealing) awaitShare(ctx context.Context, c fsm.Ceremony, p *participant
 // checkForm refuses a deal that is post-quantum only in part, or is classical where it must not be.
 func (g *dealing) checkForm(c fsm.Ceremony, sealed []byte) error {
 	want := c.Purpose != fsm.PurposeCustodians && c.Hybrid() || g.before != nil && ceremony.IsPostQuantum(g.before.master.GetCommitments())
-	parts := []bool{c.Deal.PostQuantum(), ceremony.IsPostQuantum(c.Deal.Commitments), ceremony.SealedPostQuantum(sealed)}
+	parts := []bool{c.Deal.IsPostQuantum(), ceremony.IsPostQuantum(c.Deal.Commitments), ceremony.SealedPostQuantum(sealed)}
 	if slices.Contains(parts, !want) {
 		return fmt.Errorf("%w: the commitments, the backup key and the share must all be %s, and one is not", ErrShown,
 			map[bool]string{true: "post-quantum", false: "classical"}[want])

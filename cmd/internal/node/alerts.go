@@ -66,11 +66,11 @@ func (n *node) facts() alert.Facts {
 		Now: fsm.TimeOf(now), State: s, Complete: s.Initialised() && n.replica.Complete(s) == nil,
 		Leaderless: !led, OtherTree: n.replica.Differs() != nil || n.cluster.Leases.Disputed(), Clock: plane.Clock.Alarm(),
 		Disk: n.disk.Report().Trouble(), UsageLog: n.usage.Trouble(), Logs: n.logsTrouble(),
-		Anchor: n.vault.Uses.AnchorTrouble(), Refused: n.api.Refused(), Authority: notAfter(s.Cluster().Authority.Certificate),
+		Anchor: n.vault.Uses.LostRecordsWarning(), Refused: n.api.Refused(), Authority: notAfter(s.Cluster().Authority.Certificate),
 	}
 	f.AddressConflict = n.addressConflict()
 	f.RefusedLeader = n.cluster.Usurped() != nil
-	f.Shares = n.vault.Seal.SharesTrouble()
+	f.Shares = n.vault.Seal.DescribeInconsistentShares()
 	f.RecordDamaged = s.Damage() != nil
 	compared := n.vault.Replicas.Report().Last
 	if f.NotCompared = compared == nil; compared != nil {

@@ -20,7 +20,7 @@ func (n *node) followLogKey(s *fsm.State) error {
 		return err
 	}
 	seed := n.written.Load().Seed
-	if master, _ := s.Master(); seed.Seals || !master.PostQuantum() {
+	if master, _ := s.Master(); seed.Seals || !master.IsPostQuantum() {
 		return nil
 	}
 	n.rest.Logs.Extend(*n.rest.Secret.Second, true) // the deposit needed it

@@ -149,7 +149,7 @@ func (w *world) bundle(p *process, who *ceremony.Identity, id fsm.CeremonyID, on
 		}
 		node, _ := p.replica.State().Node(n.ID)
 		master, _ := p.replica.State().Master()
-		key, err := ceremony.NodeKey(n, node.Hybrid, master.PostQuantum())
+		key, err := ceremony.NodeKey(n, node.Hybrid, master.IsPostQuantum())
 		w.must(err)
 		sealed, err := ceremony.SealToNode(key, w.shareInfo(id, n.ID, who.Name()), share.Encode())
 		w.must(err)

@@ -9,7 +9,7 @@ import (
 
 // network is vault.Config.Network.
 func (n *node) network() topology.View {
-	v := topology.View{Node: fsm.NodeID(n.cfg.Node), Setting: n.cfg.Network, AcrossSites: n.cluster.AcrossSites()}
+	v := topology.View{Node: fsm.NodeID(n.cfg.Node), Setting: n.cfg.Network, AcrossSites: n.cluster.UsesWANTimers()}
 	v.Lease, v.Wait = n.cluster.Leases.Length()
 	if n.replica.State().Barriers().HasAvailable() {
 		v.LowWait = lease.Default().W(lease.Default().Available)

@@ -264,7 +264,7 @@ func TestNeitherARenewalNorASwitchLocksOutTheClustersClients(t *testing.T) {
 			r.skip(1)
 		}
 		r.hasVersions(2, 1)
-		if step, _ := policy.BlockedStep(r.state(), r.state().KeyRecord("ca"), fsm.TimeOf(r.now())); !step.Near ||
+		if step, _ := policy.BlockedRenewalStep(r.state(), r.state().KeyRecord("ca"), fsm.TimeOf(r.now())); !step.Near ||
 			!strings.Contains(step.Obstacle, "version 2 waits, because the trust rule corp") {
 			t.Fatalf("%+v", step)
 		}

@@ -124,7 +124,7 @@ func (w *world) restored(saved string, logs []string, complete bool) *fsm.State 
 	seed, err := datadir.RecordedSeed(cfg.DataDir, t)
 	w.must(err)
 	master, _ := state.Master()
-	if seed.Original != (state.FeatureLevel() >= fsm.SeedLevel) || seed.Seals != master.PostQuantum() {
+	if seed.Original != (state.FeatureLevel() >= fsm.SeedLevel) || seed.Seals != master.IsPostQuantum() {
 		w.t.Errorf("the restored node's seed: %+v", seed)
 	}
 	key, err := datadir.LogKey(t, seed)

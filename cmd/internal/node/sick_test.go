@@ -65,8 +65,8 @@ var sickParts = []sickPart{
 		return func() { cured <- struct{}{} }
 	}},
 	{"link that drops large packets", "link-relayed", 0, func(w *world, _ *rand.Rand, id, peer fsm.NodeID) func() {
-		w.net.DropOver(string(id), string(peer), 1400)
-		w.net.DropOver(string(peer), string(id), 1400)
+		w.net.DropPacketsOver(string(id), string(peer), 1400)
+		w.net.DropPacketsOver(string(peer), string(id), 1400)
 		return w.heal
 	}},
 	{"port that accepts no connection", "link-impaired", time.Minute, func(w *world, _ *rand.Rand, id, _ fsm.NodeID) func() {

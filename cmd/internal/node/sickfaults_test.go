@@ -72,8 +72,8 @@ func (s campaignSigner) Sign(random io.Reader, digest []byte, opts crypto.Signer
 func (c actor) dropLargePackets(victim fsm.NodeID) {
 	others := slices.DeleteFunc(c.w.ids(), func(id fsm.NodeID) bool { return id == victim })
 	other := others[c.dice.IntN(len(others))]
-	c.w.net.DropOver(string(victim), string(other), 1400)
-	c.w.net.DropOver(string(other), string(victim), 1400)
+	c.w.net.DropPacketsOver(string(victim), string(other), 1400)
+	c.w.net.DropPacketsOver(string(other), string(victim), 1400)
 	c.linger()
 }
 

@@ -79,7 +79,7 @@ func TestAnchorsCountFromTheAdmissionOn(t *testing.T) {
 			}
 			p := w.start("n3")
 			w.within(waitTime, "n3 has the anchor", func() bool { return p.replica.Applied() >= anchored })
-			if said := p.vault.Uses.AnchorTrouble(); (said == "") != (later > 0) {
+			if said := p.vault.Uses.LostRecordsWarning(); (said == "") != (later > 0) {
 				t.Errorf("admitted %d entries later, it says %q", later, said)
 			}
 			w.stop("n3")

@@ -129,11 +129,11 @@ func (c actor) spoilLinks(fsm.NodeID) {
 			}
 			from, to := string(from), string(to)
 			c.w.net.Delay(from, to, []time.Duration{0, 0, 30, 200}[c.dice.IntN(4)]*time.Millisecond)
-			c.w.net.Lose(from, to, []float64{0, 0, 0.02, 0.1}[c.dice.IntN(4)], c.dice.Uint64())
+			c.w.net.SetPacketLoss(from, to, []float64{0, 0, 0.02, 0.1}[c.dice.IntN(4)], c.dice.Uint64())
 			c.w.net.Limit(from, to, []int64{0, 0, 2_000_000, 250_000}[c.dice.IntN(4)])
 			defer func() {
 				c.w.net.Delay(from, to, 0)
-				c.w.net.Lose(from, to, 0, 0)
+				c.w.net.SetPacketLoss(from, to, 0, 0)
 				c.w.net.Limit(from, to, 0)
 			}()
 		}

@@ -142,7 +142,7 @@ func (s Spec) validate() error {
 	case !hsm.Algorithm(s.Algorithm).Known():
 		return fmt.Errorf("there is no algorithm %.40q; valid algorithms: %s", s.Algorithm, strings.Join(lookup.AlgorithmNames(), ", "))
 	case s.Kind != "" && !s.kind().Known():
-		return fsm.ValidKinds(s.Kind)
+		return fsm.CheckKindNames(s.Kind)
 	case s.Kind != "" && (s.Issues != "" && s.Issues != string(s.kind().Marks.Issues) || s.Wallet != "" && !s.kind().Marks.Wallet):
 		return fmt.Errorf("its kind is %s, and issues or wallet says otherwise", s.Kind)
 	case s.Class != nil && *s.Class == "":

@@ -51,7 +51,7 @@ type Unusable struct {
 // tellUnusable reports them, if there are any.
 func (p Progress) tellUnusable(state *fsm.State) {
 	u := Unusable{
-		Limited: slices.Collect(state.Ledger().AllUnaccounted()), Named: slices.Collect(state.HeldByName()), Level: state.FeatureLevel(),
+		Limited: slices.Collect(state.Ledger().KeysPresumedSpent()), Named: slices.Collect(state.HeldByName()), Level: state.FeatureLevel(),
 	}
 	for w := range state.Wallets().All("") {
 		u.Wallets = append(u.Wallets, w.Key)

@@ -53,7 +53,7 @@ func (d Dropped) disclose(reason string) (string, error) {
 
 // HasReason reports whether an epoch was requested with the given --reason.
 func HasReason(begin fsm.BeginEpoch, reason string) bool {
-	return begin.Reason == reason || begin.Reason == epoch.WithWaiver(reason) || strings.HasPrefix(begin.Reason, reason+droppedMark)
+	return begin.Reason == reason || begin.Reason == epoch.AddWaiverPrefix(reason) || strings.HasPrefix(begin.Reason, reason+droppedMark)
 }
 
 // replay applies an entry of the node's log, or lists it as dropped.

@@ -81,7 +81,7 @@ func (r *Restoration) content(key *ceremony.BackupIdentity) (*backup.Content, er
 	if r.increment == nil {
 		return r.file.Content(key)
 	}
-	return r.file.ContentWith(r.increment, key)
+	return r.file.OpenWithIncrement(r.increment, key)
 }
 
 // tellAddedAccess lists the access that the increment adds to the backup, because an intruder's grants would be among it.
@@ -97,7 +97,7 @@ func (r *Restoration) tellAddedAccess(content *backup.Content, state *fsm.State)
 		if !state.AddsAccess(e) {
 			continue
 		}
-		if k := state.KeyRecordByID(fsm.KeyID(e.SubjectID)); k != nil && e.BringsMaterial() {
+		if k := state.KeyRecordByID(fsm.KeyID(e.SubjectID)); k != nil && e.AddsIrreplaceableData() {
 			if v, _ := k.Version(e.Version); v.Exportable { // the event does not say so
 				e.Detail += " exportable=true"
 			}

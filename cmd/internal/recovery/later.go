@@ -126,7 +126,7 @@ func (l *inClear) take(e fsm.Event) {
 	if e.Leaf < l.since {
 		return
 	}
-	if e.BringsMaterial() {
+	if e.AddsIrreplaceableData() {
 		l.material = e.Leaf + 1
 	}
 	if e.MattersToRestore() || e.InWalletHistory() {

@@ -228,7 +228,7 @@ func (r *Restoration) Propose(reason string, complete, rehearsal bool) (epoch.Re
 	if err != nil {
 		return epoch.Request{}, err
 	}
-	if r.saved.Master.PostQuantum() {
+	if r.saved.Master.IsPostQuantum() {
 		if n.Hybrid, err = ceremony.HybridKeyOf(r.token, n.RosterNode()); err != nil {
 			return epoch.Request{}, err
 		}
@@ -240,7 +240,7 @@ func (r *Restoration) Propose(reason string, complete, rehearsal bool) (epoch.Re
 			n.Device.HSM, strings.Join(lacks, ", "))
 	}
 	if r.WaiveDigest {
-		reason = epoch.WithWaiver(reason)
+		reason = epoch.AddWaiverPrefix(reason)
 	}
 	q := epoch.Request{Chain: r.saved.Rosters, Until: fsm.TimeOf(r.saved.Time), Generation: r.saved.Master.Generation, Rehearsal: rehearsal, Since: r.since(), Begin: fsm.BeginEpoch{
 		Epoch: r.latest() + 1, Base: r.saved.Index, Size: r.saved.Log.Size, Root: r.saved.Log.Root, Complete: complete, Known: r.known(), Files: r.files(), Reason: reason, Newcomer: &n,
@@ -300,7 +300,7 @@ func (r *Restoration) Restore(ctx context.Context, files []string) (*Begun, erro
 
 // open decrypts the backup with the custodians' shares. Also has the master secret before it is wiped; nil: nobody else needs it.
 func (r *Restoration) open(q epoch.Request, answers []epoch.Answer, also func(ceremony.Secret) error) (*backup.Content, *ceremony.BackupIdentity, error) {
-	exchange, err := ceremony.Exchange(r.token, r.saved.Master.PostQuantum())
+	exchange, err := ceremony.Exchange(r.token, r.saved.Master.IsPostQuantum())
 	if err != nil {
 		return nil, nil, err
 	}
@@ -309,7 +309,7 @@ func (r *Restoration) open(q epoch.Request, answers []epoch.Answer, also func(ce
 		return nil, nil, err
 	}
 	defer secret.Wipe()
-	key, err := ceremony.BackupKey(secret, r.saved.Cluster, r.saved.Master.Generation, r.saved.Master.PostQuantum())
+	key, err := ceremony.BackupKey(secret, r.saved.Cluster, r.saved.Master.Generation, r.saved.Master.IsPostQuantum())
 	if err != nil {
 		return nil, nil, err
 	}

@@ -89,7 +89,7 @@ func (s *Survivor) begun(state *fsm.State) (err error) {
 		return err
 	}
 	master, _ := state.Master()
-	s.seed.Seals = master.PostQuantum() // the node deposits both secrets at its first start
+	s.seed.Seals = master.IsPostQuantum() // the node deposits both secrets at its first start
 	if err := s.unlock(); err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ type Owned string
 
 var password = []byte("owner")
 
-func (o Owned) use(f func(transport.TPM) error) error {
+func (o Owned) withConnection(f func(transport.TPM) error) error {
 	t, err := linuxudstpm.Open(string(o))
 	if err != nil {
 		return err
@@ -25,10 +25,10 @@ func (o Owned) use(f func(transport.TPM) error) error {
 	return f(t) // t needs no Close, because it opens a new connection for each command
 }
 
-// Own sets a password on the TPM's owner hierarchy, and stores a storage root key at 0x81000001. The key lacks the attribute noDA, like the
-// keys that tpm2_createprimary makes by default.
-func (o Owned) Own() error {
-	return errors.Join(o.use(func(t transport.TPM) error {
+// TakeOwnership sets a password on the TPM's owner hierarchy, and stores a storage root key at 0x81000001. The key lacks the attribute
+// noDA, like the keys that tpm2_createprimary makes by default.
+func (o Owned) TakeOwnership() error {
+	return errors.Join(o.withConnection(func(t transport.TPM) error {
 		_, err := tpm2.HierarchyChangeAuth{AuthHandle: tpm2.TPMRHOwner, NewAuth: tpm2.TPM2BAuth{Buffer: password}}.Execute(t)
 		return err
 	}), o.AddRoot(0x81000001, false))
@@ -36,7 +36,7 @@ func (o Owned) Own() error {
 
 // AddRoot creates a storage root key and stores it at handle. If noDA is true, the key is exempt from the dictionary attack lockout.
 func (o Owned) AddRoot(handle tpm2.TPMHandle, noDA bool) error {
-	return o.use(func(t transport.TPM) error {
+	return o.withConnection(func(t transport.TPM) error {
 		owner, template := tpm2.AuthHandle{Handle: tpm2.TPMRHOwner, Auth: tpm2.PasswordAuth(password)}, tpm2.ECCSRKTemplate
 		template.ObjectAttributes.NoDA = noDA
 		root, err := tpm2.CreatePrimary{PrimaryHandle: owner, InPublic: tpm2.New2B(template)}.Execute(t)
@@ -52,7 +52,7 @@ func (o Owned) AddRoot(handle tpm2.TPMHandle, noDA bool) error {
 
 // Seal seals a secret as release 0.3 did. It uses the storage root key at 0x81000001, without checking that key's attributes.
 func (o Owned) Seal(secret []byte) (blob []byte, name string, err error) {
-	err = o.use(func(t transport.TPM) error {
+	err = o.withConnection(func(t transport.TPM) error {
 		root, err := tpm2.ReadPublic{ObjectHandle: tpm2.TPMHandle(0x81000001)}.Execute(t)
 		if err != nil {
 			return err

@@ -11,10 +11,10 @@ import (
 
 const sectorSize = 512
 
-// Images returns the contents that a file may have after a power cut. content is all that was written to the file, and synced is how many
-// of those bytes had been synced. The surviving data ends at synced, or at any later sector boundary. For each possible end, Images returns
-// three versions: one cut off there, one padded with zeros to the full size, and one padded part of the way.
-func Images(random *rand.Rand, content []byte, synced int) (images [][]byte) {
+// PossibleContents returns the contents that a file may have after a power cut. content is all that was written to the file, and synced is
+// how many of those bytes had been synced. The surviving data ends at synced, or at any later sector boundary. For each possible end,
+// Images returns three versions: one cut off there, one padded with zeros to the full size, and one padded part of the way.
+func PossibleContents(random *rand.Rand, content []byte, synced int) (images [][]byte) {
 	for end := synced; end < len(content); end += sectorSize - end%sectorSize {
 		lost := len(content) - end
 		for _, zeros := range []int{0, lost, 1 + random.IntN(lost)} {

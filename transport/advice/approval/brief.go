@@ -67,7 +67,7 @@ func Read(r *vaultpb.ChangeRequest, now time.Time) (Brief, error) {
 	terms := termsOf(command)
 	b.Headline = capital(headline(command, terms))
 	if i := slices.IndexFunc(terms, named("reason")); i >= 0 {
-		b.Reason = fsm.Word(terms[i].Value)
+		b.Reason = fsm.FormatValue(terms[i].Value)
 		terms = slices.Delete(terms, i, i+1)
 	}
 	b.Reason = cmp.Or(b.Reason, r.GetReason())
@@ -139,7 +139,7 @@ func termsOf(command fsm.Command) []fsm.Term {
 		case t.Name == "set_labels":
 			terms[i] = fsm.Term{Name: "label " + l.Name, Value: fsm.Quotation{Of: l.Value}}
 		case t.Name == "remove_labels":
-			terms[i] = fsm.Term{Name: "label " + fsm.Word(t.Value), Value: fsm.Unset("removed")}
+			terms[i] = fsm.Term{Name: "label " + fsm.FormatValue(t.Value), Value: fsm.Unset("removed")}
 		case issues && l.Name == "life":
 			if life, err := time.ParseDuration(l.Value); err == nil {
 				terms[i].Value = fsm.Label{Name: l.Name, Value: plain.Duration(life)}
@@ -224,11 +224,11 @@ func capital(s string) string {
 func several[T fsm.Value](all []T, most int) fsm.Phrase {
 	switch n := len(all); {
 	case n > most:
-		return append(fsm.Separated(all[:most], ", "), " and ", plain.Number(n-most), " more")
+		return append(fsm.JoinValues(all[:most], ", "), " and ", plain.Number(n-most), " more")
 	case n > 1:
-		return append(fsm.Separated(all[:n-1], ", "), " and ", all[n-1])
+		return append(fsm.JoinValues(all[:n-1], ", "), " and ", all[n-1])
 	}
-	return fsm.Separated(all, "")
+	return fsm.JoinValues(all, "")
 }
 
-func some(all []string, most int) string { return fsm.Word(several(all, most)) }
+func some(all []string, most int) string { return fsm.FormatValue(several(all, most)) }

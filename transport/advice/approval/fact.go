@@ -42,7 +42,7 @@ func (f *Fact) write(values ...fsm.Value) {
 			f.addresses = append(f.addresses, [2]int{len(f.Value), len(f.Value) + len(v)})
 			f.Value += Checksummed(string(v))
 		default:
-			f.Value += fsm.Word(v)
+			f.Value += fsm.FormatValue(v)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func forPeople(value fsm.Value) fsm.Value {
 				set = append(set, fsm.Phrase{" ", label(t.Name), " ", t.Value})
 			}
 		}
-		return fsm.Separated(set, ";")
+		return fsm.JoinValues(set, ";")
 	case fsm.RulePath:
 		steps := make([]fsm.Value, len(v))
 		for i, step := range v {
@@ -92,7 +92,7 @@ func forPeople(value fsm.Value) fsm.Value {
 				steps[i] = fsm.Phrase{step.Value, ","}
 			}
 		}
-		return fsm.Separated(steps, " ")
+		return fsm.JoinValues(steps, " ")
 	}
 	return value
 }

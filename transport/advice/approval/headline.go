@@ -23,7 +23,7 @@ func headline(command fsm.Command, terms []fsm.Term) string {
 		return slices.Contains([]string{"holder", "who", "name", "address"}, f.Name) || strings.HasSuffix(f.Name, ".name")
 	}
 	if i := slices.IndexFunc(terms, names); i >= 0 {
-		about = cmp.Or(about, fsm.Word(terms[i].Value))
+		about = cmp.Or(about, fsm.FormatValue(terms[i].Value))
 	}
 	if about != "" {
 		about = ": " + about

@@ -30,7 +30,7 @@ func printedTerms(words []string) (all []fsm.Term) {
 // printedDestruction reads the versions and the wait from the field current. The wait is zero if the node has not told it.
 func printedDestruction(r *vaultpb.ChangeRequest) (versions []fsm.Value, wait time.Duration) {
 	current := printedTerms(r.GetCurrent())
-	if told, err := time.ParseDuration(fsm.Word(fsm.Phrase(valuesOf(current, "after")))); err == nil {
+	if told, err := time.ParseDuration(fsm.FormatValue(fsm.Phrase(valuesOf(current, "after")))); err == nil {
 		wait = told
 	}
 	return valuesOf(current, "version"), wait

@@ -116,7 +116,9 @@ func destruction(c fsm.ChangeKey, r *vaultpb.ChangeRequest, now time.Time) (all 
 // compare pairs the present values with the signed ones. It returns the signed terms that stay as they are, so that a node which
 // reports wrong values still hides none of them.
 func compare(current, signed []fsm.Term) (changes []Change, rest []fsm.Term) {
-	same := func(was, now fsm.Value) bool { return was == printed(fsm.Word(now)) || reflect.DeepEqual(was, now) }
+	same := func(was, now fsm.Value) bool {
+		return was == printed(fsm.FormatValue(now)) || reflect.DeepEqual(was, now)
+	}
 	var changed []string
 	for _, t := range slices.Concat(signed, current) {
 		before, after := valuesOf(current, t.Name), valuesOf(signed, t.Name)
@@ -140,5 +142,5 @@ func list(values []fsm.Value) string {
 			}
 		}
 	}
-	return cmp.Or(fact("", fsm.Separated(values, ", ")).Value, unset)
+	return cmp.Or(fact("", fsm.JoinValues(values, ", ")).Value, unset)
 }

@@ -28,7 +28,7 @@ func TestAPowerCutKeepsDeliveredLines(t *testing.T) {
 	must(t, s.Deliver(t.Context(), batch(delivered)))
 	durable := len(synced)
 	must(t, s.Deliver(t.Context(), batch(5)))
-	for _, image := range powercut.Images(random, synced, durable) {
+	for _, image := range powercut.PossibleContents(random, synced, durable) {
 		must(t, os.WriteFile(s.Path, image, 0o600))
 		must(t, s.Deliver(t.Context(), batch(5))) // the feed repeats what had no receipt
 		rest, kept := strings.CutPrefix(string(synced), lines(delivered))

@@ -34,8 +34,8 @@ func TestAPowerCutKeepsSyncedEvents(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		trees := powercut.Images(random, read(tree), durable[tree])
-		for _, image := range powercut.Images(random, read(records), durable[records]) {
+		trees := powercut.PossibleContents(random, read(tree), durable[tree])
+		for _, image := range powercut.PossibleContents(random, read(records), durable[records]) {
 			after := t.TempDir()
 			for name, content := range map[string][]byte{records: image, tree: trees[random.IntN(len(trees))]} {
 				if err := os.WriteFile(filepath.Join(after, name), content, 0o600); err != nil {

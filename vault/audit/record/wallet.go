@@ -35,7 +35,7 @@ func (k *Keeper) WalletHistory(ctx context.Context, c policy.Principal, name fsm
 	}
 	page, err := k.eventsOf(s, EventQuery{Subject: fsm.WalletSubject(name)}, leaf, size+fsm.MaxCoinsEvents)
 	var rest []fsm.Event
-	if page.Events, rest = fsm.WithCoins(page.Events); len(rest) > 0 {
+	if page.Events, rest = fsm.MergeCoinEvents(page.Events); len(rest) > 0 {
 		page.Next = strconv.FormatUint(rest[0].Leaf, 10)
 	}
 	bytes := 0
@@ -53,7 +53,7 @@ func (k *Keeper) WalletHistory(ctx context.Context, c policy.Principal, name fsm
 func (k *Keeper) signedBefore(ctx context.Context, s *fsm.State, name fsm.KeyName, end uint64, size int) (EventPage, error) {
 	page, err := k.backwards(ctx, s, EventQuery{Subject: fsm.WalletSubject(name)}, end, size+2*fsm.MaxCoinsEvents)
 	slices.Reverse(page.Events)
-	page.Events, _ = fsm.WithCoins(page.Events)
+	page.Events, _ = fsm.MergeCoinEvents(page.Events)
 	slices.Reverse(page.Events)
 	more, bytes := page.Next != "", 0
 	for i, e := range page.Events {

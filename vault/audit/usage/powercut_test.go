@@ -46,7 +46,7 @@ func TestAPowerCutKeepsSyncedUses(t *testing.T) {
 			anchor, _ := l.Head()
 			content, err := os.ReadFile(segments(t, dir)[0])
 			noError(t, err)
-			for _, image := range powercut.Images(random, content, durable) {
+			for _, image := range powercut.PossibleContents(random, content, durable) {
 				after := t.TempDir()
 				noError(t, os.WriteFile(filepath.Join(after, segment.Name(0, 0)), image, 0o600))
 				restarted := open(t, watchingSyncs(after, &synced))

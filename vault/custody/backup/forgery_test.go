@@ -57,7 +57,7 @@ func newSeries(t *testing.T) series {
 	t.Helper()
 	c, full, m := saved(t)
 	s := series{key: c.BackupKey()}
-	s.base = backup.BaseOf(must(must(mustOpen(t, full).Content(s.key)).State()))
+	s.base = backup.NewBase(must(must(mustOpen(t, full).Content(s.key)).State()))
 	c.Propose(fsm.ChangeKey{Name: "payments/eu", Action: fsm.ActionSuspend, Reason: "test"})
 
 	var later, increment, restrictions bytes.Buffer
@@ -276,10 +276,10 @@ func TestContentMustMatchItsManifest(t *testing.T) {
 		}
 		t.Run("backup/"+c.name, func(t *testing.T) { read(t, must(forged(t, fullKind).Content(s.key))) })
 		t.Run("increment/"+c.name, func(t *testing.T) {
-			read(t, must(mustOpen(t, s.files[fullKind]).ContentWith(forged(t, incrementKind), s.key)))
+			read(t, must(mustOpen(t, s.files[fullKind]).OpenWithIncrement(forged(t, incrementKind), s.key)))
 		})
 		t.Run("base of an increment/"+c.name, func(t *testing.T) {
-			read(t, must(forged(t, fullKind).ContentWith(mustOpen(t, s.files[incrementKind]), s.key)))
+			read(t, must(forged(t, fullKind).OpenWithIncrement(mustOpen(t, s.files[incrementKind]), s.key)))
 		})
 		if !c.needsState {
 			t.Run("restrictions/"+c.name, func(t *testing.T) {
@@ -352,7 +352,7 @@ func TestAnIncrementContinuesOnlyItsOwnBackup(t *testing.T) {
 	}
 
 	for part, key := range map[string]*ceremony.BackupIdentity{fullKind: foreign.key, incrementKind: s.key} {
-		if _, err := foreignFull.ContentWith(increment, key); !errors.Is(err, backup.ErrKey) {
+		if _, err := foreignFull.OpenWithIncrement(increment, key); !errors.Is(err, backup.ErrKey) {
 			t.Errorf("a key that fits only the %s: %v", part, err)
 		}
 	}
@@ -388,7 +388,7 @@ func TestNoDamagedArchiveOpens(t *testing.T) {
 func TestReadingStopsWithItsReaderOrItsFile(t *testing.T) {
 	s := newSeries(t)
 	full := mustOpen(t, s.files[fullKind])
-	content := must(full.ContentWith(mustOpen(t, s.files[incrementKind]), s.key))
+	content := must(full.OpenWithIncrement(mustOpen(t, s.files[incrementKind]), s.key))
 	calls := 0
 	content.Events()(func([]byte, error) bool { calls++; return false })
 	must(full.Content(s.key)).Added()(func(fsm.Event, error) bool { calls++; return false })

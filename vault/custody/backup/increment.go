@@ -21,8 +21,8 @@ type Base struct {
 	records   *fsm.Baseline
 }
 
-// BaseOf returns the Base for writing increments to a full backup of the state s.
-func BaseOf(s *fsm.State) *Base {
+// NewBase returns the Base for writing increments to a full backup of the state s.
+func NewBase(s *fsm.State) *Base {
 	master, _ := s.Master()
 	return &Base{s.Digest(), master.Backup, *s.Frontier(), s.Baseline()}
 }
@@ -66,9 +66,9 @@ func (m Manifest) Continues(base Manifest) error {
 	return nil
 }
 
-// ContentWith opens the full backup f together with an increment to it. It is like Content, but the result
+// OpenWithIncrement opens the full backup f together with an increment to it. It is like Content, but the result
 // includes the increment's changes.
-func (f *File) ContentWith(increment *File, key *ceremony.BackupIdentity) (*Content, error) {
+func (f *File) OpenWithIncrement(increment *File, key *ceremony.BackupIdentity) (*Content, error) {
 	base, err := f.Content(key)
 	if err != nil {
 		return nil, err

@@ -83,7 +83,7 @@ func WriteRestrictions(w io.Writer, s Source, since uint64) (Manifest, error) {
 	}
 	follows := Manifest{Since: since, Changes: s.State.FeatureLevel() >= fsm.BackupChangesLevel}
 	err := s.eachEvent(since, func(e fsm.Event, _ []byte) error {
-		if e.BringsMaterial() {
+		if e.AddsIrreplaceableData() {
 			follows.Material = e.Leaf + 1
 		}
 		return nil

@@ -40,7 +40,7 @@ func backupFormOf(postQuantum bool) backupForm {
 type BackupRecipient []byte
 
 // PostQuantum reports whether it is an MLKEM1024-P384 key, and not a point of P-384.
-func (r BackupRecipient) PostQuantum() bool { return fsm.Master{Backup: r}.PostQuantum() }
+func (r BackupRecipient) PostQuantum() bool { return fsm.Master{Backup: r}.IsPostQuantum() }
 
 // Wrap implements age.Recipient.
 func (r BackupRecipient) Wrap(fileKey []byte) ([]*age.Stanza, error) {

@@ -20,8 +20,8 @@ type Offer struct {
 	Proof  []byte `cbor:"proof"`
 }
 
-// WellFormed reports whether the fields have valid sizes.
-func (o Offer) WellFormed() bool {
+// IsWellFormed reports whether the fields have valid sizes.
+func (o Offer) IsWellFormed() bool {
 	return len(o.Ticket) == CodeSize && len(o.Proof) == CodeSize && len(o.Card) <= maxCardBytes
 }
 
@@ -40,9 +40,9 @@ func (v Invitation) Offer(c fsm.Custodian) Offer {
 	return Offer{Ticket: v.Ticket(), Card: card, Proof: v.derive("card", card)}
 }
 
-// CardOf verifies that an offer was made with this invitation, and returns the custodian's card from it. It fails with ErrIdentity if
+// VerifyOffer verifies that an offer was made with this invitation, and returns the custodian's card from it. It fails with ErrIdentity if
 // the offer does not verify.
-func (v Invitation) CardOf(o Offer) (fsm.Custodian, error) {
+func (v Invitation) VerifyOffer(o Offer) (fsm.Custodian, error) {
 	if len(v.Code) == 0 || !hmac.Equal(o.Proof, v.derive("card", o.Card)) {
 		return fsm.Custodian{}, fmt.Errorf("%w: the card was not sent with the invitation of %s", ErrIdentity, v.Name)
 	}

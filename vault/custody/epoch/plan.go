@@ -66,12 +66,12 @@ func (p Plan) check() error {
 	if !p.Contact.Valid() {
 		return errors.New("it does not say where the cluster is")
 	}
-	return ValidNewNodes(p.Nodes)
+	return CheckNewNodes(p.Nodes)
 }
 
-// ValidNewNodes checks the names of the nodes that will join a recovered cluster. The names must be valid and distinct, and there must be
+// CheckNewNodes checks the names of the nodes that will join a recovered cluster. The names must be valid and distinct, and there must be
 // room for them beside the cluster's first node.
-func ValidNewNodes(nodes []fsm.NodeID) error {
+func CheckNewNodes(nodes []fsm.NodeID) error {
 	if len(nodes) >= fsm.MaxNodes {
 		return fmt.Errorf("a cluster has at most %d nodes", fsm.MaxNodes)
 	}

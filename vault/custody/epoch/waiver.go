@@ -11,8 +11,8 @@ const waiver = "digest waived, any record may be wrong: "
 const WaiverWarning = "the backup's digest is not compared, so any record in it may be wrong: a key, a grant or a wallet's rules. " +
 	"Prefer another node's backup"
 
-// WithWaiver adds a prefix to a request's reason, which marks the request as skipping the check of the backup's digest.
-func WithWaiver(reason string) string { return waiver + reason }
+// AddWaiverPrefix adds a prefix to a request's reason, which marks the request as skipping the check of the backup's digest.
+func AddWaiverPrefix(reason string) string { return waiver + reason }
 
 // WaivesDigest reports whether the request restores or rehearses a backup without comparing its digest.
 func (r Request) WaivesDigest() bool {

@@ -267,9 +267,9 @@ func (r record) exceptions(m Minutes) []Exception {
 		fmt.Sprintf("any %d of its shares open the master until that is rotated", r.Roster.Threshold), "they were dealt before it was aborted")
 	// These are no fields of Facts, because release 0.3 refuses minutes with a field that it does not know.
 	rotated := r.Purpose == fsm.PurposeRotation && r.Phase == fsm.PhaseDone && r.Deal != nil
-	add(rotated && !r.Deal.PostQuantum(), "the new master key is not post-quantum",
+	add(rotated && !r.Deal.IsPostQuantum(), "the new master key is not post-quantum",
 		"the program of a custodian was too old, or the cluster's upgrade was not complete")
-	add(rotated && r.Deal.PostQuantum() && !r.EndedAt.After(r.postQuantumSince),
+	add(rotated && r.Deal.IsPostQuantum() && !r.EndedAt.After(r.postQuantumSince),
 		"older backups expose the existing keys to a quantum computer: rotate those keys, and export each node's log key again",
 		"this is the cluster's first post-quantum master key")
 	add(r.after.Exception != "", r.after.Dependence(), r.after.Exception)

@@ -94,7 +94,7 @@ type OfferResult struct {
 // authenticated in the TLS handshake, and is zero if there was none. OfferCard contacts no other node, because anyone can call it.
 func (k *Keeper) OfferCard(ctx context.Context, key fsm.Fingerprint, o ceremony.Offer) (r OfferResult, _ error) {
 	policy.Note(ctx, fsm.ReadCeremonies)
-	if !o.WellFormed() {
+	if !o.IsWellFormed() {
 		return r, fmt.Errorf("%w: an offer needs a card, and a ticket and a proof of %d bytes each", control.ErrInvalid, ceremony.CodeSize)
 	}
 	s := k.plane.State()

@@ -90,8 +90,8 @@ func (c *dealCheck) record(found inconsistentDeal) {
 	}
 }
 
-// SharesTrouble describes the inconsistency that this node has found in the current shares, or returns "".
-func (k *Keeper) SharesTrouble() string {
+// DescribeInconsistentShares describes the inconsistency that this node has found in the current shares, or returns "".
+func (k *Keeper) DescribeInconsistentShares() string {
 	if found := k.deals.found.Load(); found != nil && !k.deals.isSuperseded(found) {
 		return found.Describe(nil)
 	}

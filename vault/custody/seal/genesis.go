@@ -231,7 +231,7 @@ func (k *dealer) receiveEntropy(ctx context.Context, e deliveredEntropy) error {
 // takeEntropy opens and checks a value. It fails only for a reason that the log may show.
 func (k *dealer) takeEntropy(s *fsm.State, c fsm.Ceremony, e deliveredEntropy) (bool, string) {
 	info := ceremony.Info{ClusterID: s.Cluster().ID, Ceremony: c.ID, Node: k.plane.Node, Custodian: e.Custodian, Purpose: ceremony.PurposeEntropy}
-	exchange, reason := exchangeOf(k.token, c.Hybrid())
+	exchange, reason := loadDecryptionKey(k.token, c.Hybrid())
 	if reason != "" {
 		return false, reason
 	}
@@ -264,7 +264,7 @@ func (k *dealer) followDealing(s *fsm.State) {
 		case c.Phase == fsm.PhaseDeal:
 			k.plane.Once(&k.publishing, func(ctx context.Context) { k.publish(ctx, s, c, d) })
 		case len(newcomersAwaitingShare(c)) > 0:
-			k.plane.Once(&k.publishing, func(ctx context.Context) { k.dealLate(ctx, c, d) })
+			k.plane.Once(&k.publishing, func(ctx context.Context) { k.publishLateShare(ctx, c, d) })
 		}
 	}
 }
@@ -377,7 +377,7 @@ func (k *dealer) deal(s *fsm.State, c fsm.Ceremony, d *dealing) (deal fsm.Deal, 
 	}
 	deal.Commitments, deal.Check, deal.Backup = commitments, check.List(), backup.Recipient()
 	deal.Transcript = ceremony.Transcript(c, commitments, deal.Backup)
-	deal.Shares, err = k.sealShares(c, d, shares, deal.PostQuantum())
+	deal.Shares, err = k.sealShares(c, d, shares, deal.IsPostQuantum())
 	return deal, err
 }
 

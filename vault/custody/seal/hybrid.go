@@ -18,7 +18,7 @@ import (
 // use post-quantum encryption.
 func isPostQuantum(s *fsm.State) bool {
 	m, _ := s.Master()
-	return m.PostQuantum()
+	return m.IsPostQuantum()
 }
 
 // openRestartKey decrypts a restart key that was sealed to this node.
@@ -30,9 +30,9 @@ func (k *Keeper) openRestartKey(s *fsm.State, sealed []byte) (ceremony.RestartKe
 	return ceremony.OpenRestartKey(exchange, s.ClusterID(), k.plane.Node, sealed)
 }
 
-// exchangeOf returns the node's decryption key, as ceremony.Exchange does. On failure it returns a fixed text instead of the error, so that
-// the reason is safe to log.
-func exchangeOf(t hsm.Token, postQuantum bool) (_ ecdh.KeyExchanger, reason string) {
+// loadDecryptionKey returns the node's decryption key, as ceremony.Exchange does. On failure it returns a fixed text instead of the error,
+// so that the reason is safe to log.
+func loadDecryptionKey(t hsm.Token, postQuantum bool) (_ ecdh.KeyExchanger, reason string) {
 	key, err := ceremony.Exchange(t, postQuantum)
 	if err != nil {
 		return nil, "the node's HSM did not give its post-quantum key"
@@ -103,9 +103,9 @@ func newcomersAwaitingShare(c fsm.Ceremony) []fsm.EntropyCommitment {
 	return slices.DeleteFunc(c.CustodiansWithoutShare(), func(e fsm.EntropyCommitment) bool { return e.Recipient == "" })
 }
 
-// dealLate encrypts and publishes a share for a new custodian who got none when the deal was published. It serves only the first custodian
-// that newcomersAwaitingShare lists.
-func (k *dealer) dealLate(ctx context.Context, c fsm.Ceremony, d *dealing) {
+// publishLateShare encrypts and publishes a share for a new custodian who got none when the deal was published. It serves only the first
+// custodian that newcomersAwaitingShare lists.
+func (k *dealer) publishLateShare(ctx context.Context, c fsm.Ceremony, d *dealing) {
 	who := newcomersAwaitingShare(c)[0]
 	k.mu.Lock()
 	share, kept := d.late[who.Custodian]

@@ -105,7 +105,7 @@ func (k *Keeper) reportGeneration(s *fsm.State) {
 }
 
 func checkMaster(secret ceremony.Secret, master *hsm.Master, m fsm.Master) error {
-	backup, err := ceremony.BackupKey(secret, master.ClusterID, master.Generation, m.PostQuantum())
+	backup, err := ceremony.BackupKey(secret, master.ClusterID, master.Generation, m.IsPostQuantum())
 	if err != nil {
 		return err
 	}

@@ -269,7 +269,7 @@ func openShare(
 ) (ceremony.Share, string) {
 	own := slices.IndexFunc(d.Bundle, func(n ceremony.NodeShare) bool { return n.Node == node })
 	info := ceremony.Info{ClusterID: s.Cluster().ID, Ceremony: d.Ceremony, Node: node, Custodian: d.Custodian, Purpose: ceremony.PurposeShare}
-	exchange, reason := exchangeOf(token, m.PostQuantum())
+	exchange, reason := loadDecryptionKey(token, m.IsPostQuantum())
 	if reason != "" {
 		return ceremony.Share{}, reason
 	}

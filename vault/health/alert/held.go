@@ -9,7 +9,7 @@ func readHeld(f *Facts) {
 	s := f.State
 	f.Held = !s.HeldSince().IsZero()
 	if !s.Cluster().Unaccounted.IsZero() { // else it need not look at the keys
-		for range s.Ledger().AllUnaccounted() {
+		for range s.Ledger().KeysPresumedSpent() {
 			f.LimitsHeld = true
 			break
 		}

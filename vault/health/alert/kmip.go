@@ -8,7 +8,7 @@ import (
 // kmipClientsEnding names the clients, and then as many of their machines as receivers would get.
 func kmipClientsEnding(f Facts) string {
 	const more = "; conclave report calendar has the rest"
-	ending := f.State.ObjectClientsEnding(f.Now, f.Now.Add(kmipClientWithin))
+	ending := f.State.ExpiringObjectClients(f.Now, f.Now.Add(kmipClientWithin))
 	if len(ending) == 0 {
 		return ""
 	}

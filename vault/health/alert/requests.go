@@ -59,7 +59,7 @@ func (a *Announcer) requestMessages(s *fsm.State, fresh []*fsm.ChangeRequest) (a
 	for _, r := range fresh {
 		id := r.ID()
 		all = append(all, Message{
-			Kind: RequestOpened, ID: id, What: "request " + id + " waits for approval", Page: s.Passkeys().RequestPage(id),
+			Kind: RequestOpened, ID: id, What: "request " + id + " waits for approval", Page: s.Passkeys().RequestPageURL(id),
 			Events: map[string]fsm.Time{id: r.ExpiresAt()},
 		})
 	}
@@ -72,7 +72,7 @@ func (a *Announcer) requestMessages(s *fsm.State, fresh []*fsm.ChangeRequest) (a
 		summary.Events[r.ID()] = r.ExpiresAt()
 	}
 	if more := len(fresh) - 1; more > 0 {
-		summary.What, summary.Page = fmt.Sprintf("request %s and %d more wait for approval", summary.ID, more), s.Passkeys().RequestPage("")
+		summary.What, summary.Page = fmt.Sprintf("request %s and %d more wait for approval", summary.ID, more), s.Passkeys().RequestPageURL("")
 	}
 	return []Message{summary}
 }

@@ -62,7 +62,7 @@ func ForTeam(s *fsm.State, now fsm.Time, who policy.Principal) []Alert {
 
 // narrow leaves out Since, which another team's key may have caused.
 func narrow(s *fsm.State, who policy.Principal, raised []Alert) (all []Alert) {
-	scopes := policy.GrantedOn(s, who, fsm.ReadMisuse)
+	scopes := policy.GrantedScopes(s, who, fsm.ReadMisuse)
 	if len(scopes) == 0 {
 		return nil
 	}

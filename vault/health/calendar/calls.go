@@ -54,7 +54,7 @@ func (c *Calls) Note(who policy.Principal, from netip.Addr) bool {
 	if s.FeatureLevel() < fsm.FinishedLevel {
 		return false
 	}
-	one := caller{s.UseID(who.ID, who.Credential), from}
+	one := caller{s.UsageRecordID(who.ID, who.Credential), from}
 	if one.id == "" {
 		return false
 	}

@@ -65,7 +65,7 @@ func (c Calendar) externalCAs(add func(Entry)) {
 				e := c.dated(ExternalCA, a.Name, fsm.TimeOf(cert.NotAfter))
 				e.ID = fmt.Sprint(i + 1)
 				e.Detail = cert.Subject.String()
-				e.LastUse = c.State.CredentialUse(a.UseID()).Last()
+				e.LastUse = c.State.CredentialUse(a.UsageRecordID()).Last()
 				all = append(all, e)
 			}
 		}

@@ -82,7 +82,7 @@ func (c Calendar) credentials(add func(Entry)) {
 		byHolder[h] = append(byHolder[h], one)
 	}
 	kmip := map[string]bool{}
-	for _, record := range c.State.ObjectCertificatesEnding(c.Now, c.Now.Add(Month)) {
+	for _, record := range c.State.ExpiringObjectClientCerts(c.Now, c.Now.Add(Month)) {
 		kmip[record.Serial] = true
 	}
 	for _, all := range byHolder {

@@ -36,7 +36,7 @@ func (c Calendar) keys(within time.Duration, add func(Entry)) {
 				add(c.loss(k, l))
 			}
 		}
-		if at := c.State.Schedule().VersionsRunOut(k, c.Now); !at.IsZero() {
+		if at := c.State.Schedule().VersionLimitDate(k, c.Now); !at.IsZero() {
 			e := c.dated(VersionLimit, string(k.Name), at)
 			e.LastUse = c.lastUse(k)
 			add(e.announcedIf(c.near(at, Month) && !c.neverUsed(k), VersionsRunningOut))
@@ -99,7 +99,7 @@ func (c Calendar) loss(k *fsm.Key, l fsm.Loss) Entry {
 
 // stillWritten reports whether a caller has lately used a replaced version for something that its deactivation ends.
 func (c Calendar) stillWritten(k *fsm.Key, v *fsm.KeyVersion, use fsm.VersionUse) bool {
-	if keyops.OfAlgorithm(k.Algorithm).Has(fsm.OpDerive) && !c.State.Originates(fsm.OpDerive) {
+	if keyops.OfAlgorithm(k.Algorithm).Has(fsm.OpDerive) && !c.State.NeedsActiveVersion(fsm.OpDerive) {
 		return false
 	}
 	called := !v.WrittenAt.After(use.LastUsed) // a change of the primary version sets WrittenAt too
@@ -142,7 +142,7 @@ func (c Calendar) issuers(add func(Entry)) {
 	issuers := c.State.Issuers()
 	for ca := range cahealth.All(c.State, c.Now) {
 		k := ca.Key
-		step, blocked := policy.BlockedStep(c.State, k, c.Now)
+		step, blocked := policy.BlockedRenewalStep(c.State, k, c.Now)
 		if blocked {
 			renewal := Entry{Kind: CARenewal, Name: string(k.Name), At: step.At, LastUse: c.lastUse(k), Detail: step.Obstacle}
 			add(renewal.announcedIf(step.Near, RenewalsBlocked))
@@ -159,7 +159,7 @@ func (c Calendar) issuers(add func(Entry)) {
 		}
 		e.Version = v.Version
 		e.LastUse = c.lastUse(k)
-		if _, waits := policy.Successor(c.State, k); waits || k.Renewal != nil {
+		if _, waits := policy.NextVersionChain(c.State, k); waits || k.Renewal != nil {
 			e.Detail = step.Obstacle
 			e.Renews = !blocked
 		}

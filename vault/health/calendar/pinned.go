@@ -38,7 +38,7 @@ func (c Calendar) pinned(within time.Duration, add func(Entry)) {
 		walk.Among = c.State.ShortlistDue(c.Now.Add(Month))
 	}
 	for k := range c.State.Walk(walk) {
-		mayBePinned := fsm.HasAddress(k.Algorithm) || (len(c.awsCredentials) > 0 && (isMAC(k) || fsm.Signs(k.Algorithm)))
+		mayBePinned := fsm.HasAddress(k.Algorithm) || (len(c.awsCredentials) > 0 && (isMAC(k) || fsm.IsSigningAlgorithm(k.Algorithm)))
 		if !mayBePinned || k.Name.Own() {
 			continue
 		}

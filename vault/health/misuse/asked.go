@@ -50,7 +50,7 @@ func (m *Monitor) noteAsked(s *fsm.State, c Call) {
 			Principal: string(c.Caller.ID), Address: c.Address,
 		})
 		refusal := fsm.Refusal{Caller: c.Caller.ID, Searched: c.Searched}
-		if report, send := s.Schedule().ReportOf(refusal, k, v, fsm.TimeOf(now)); send && !c.verifies() {
+		if report, send := s.Schedule().BuildRefusalReport(refusal, k, v, fsm.TimeOf(now)); send && !c.verifies() {
 			m.queueAsked(report)
 		}
 	}

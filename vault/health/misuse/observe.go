@@ -34,7 +34,7 @@ type Call struct {
 func (m *Monitor) Observe(c Call) {
 	s := m.plane.State()
 	m.noteAsked(s, c)
-	if !s.Misuses().Recorded() {
+	if !s.Misuses().AreSupported() {
 		return
 	}
 	for _, seen := range c.judge(s) {

@@ -87,7 +87,7 @@ func (m *Monitor) ShowsDecoy(c policy.Principal, name fsm.KeyName) bool {
 		unapplied = append(unapplied, &m.sending[i])
 	}
 	for _, seen := range unapplied {
-		if seen.Kind == fsm.DecoyTouched && touched(seen) && !s.Misuses().Settled(*seen) {
+		if seen.Kind == fsm.DecoyTouched && touched(seen) && !s.Misuses().IsAlreadyAcknowledged(*seen) {
 			return false
 		}
 	}

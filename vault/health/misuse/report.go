@@ -62,8 +62,8 @@ func (m *Monitor) add(s *fsm.State, seen fsm.Misuse) {
 		return
 	}
 	seen = seen.FoldIfNoRoom(maps.Values(pending)).Cleaned()
-	slot := seen.Slot()
-	if before := pending[slot]; before != nil && !s.Misuses().Settled(*before) {
+	slot := seen.TableKey()
+	if before := pending[slot]; before != nil && !s.Misuses().IsAlreadyAcknowledged(*before) {
 		seen = before.With(seen)
 	}
 	pending[slot] = &seen
@@ -77,12 +77,12 @@ const maxStaleMACs = 10
 // hasRoomForStaleMAC reports whether an attempt has a record already, or can get its own. Otherwise only the usage log has it.
 func hasRoomForStaleMAC(s *fsm.State, pending map[string]*fsm.Misuse, seen fsm.Misuse) bool {
 	all := slices.AppendSeq(slices.Collect(s.Misuses().Open(seen.Kind)), maps.Values(pending))
-	stale := map[string]bool{seen.Slot(): true}
+	stale := map[string]bool{seen.TableKey(): true}
 	for _, record := range all {
-		if record.Which == fsm.StaleMAC && record.Slot() == seen.Slot() {
+		if record.Which == fsm.StaleMAC && record.TableKey() == seen.TableKey() {
 			return true
 		} else if record.Which == fsm.StaleMAC {
-			stale[record.Slot()] = true
+			stale[record.TableKey()] = true
 		}
 	}
 	return len(stale) <= maxStaleMACs && !seen.FoldIfNoRoom(slices.Values(all)).Folded
@@ -155,7 +155,7 @@ func (m *Monitor) take(s *fsm.State, may func(anyNew bool) bool) (batch []fsm.Mi
 	var all, fresh, repeats []fsm.Misuse
 	m.mu.Lock()
 	for _, kind := range fsm.MisuseKinds() {
-		maps.DeleteFunc(m.pending[kind], func(_ string, seen *fsm.Misuse) bool { return s.Misuses().Settled(*seen) })
+		maps.DeleteFunc(m.pending[kind], func(_ string, seen *fsm.Misuse) bool { return s.Misuses().IsAlreadyAcknowledged(*seen) })
 		first := len(all)
 		for _, seen := range m.pending[kind] {
 			all = append(all, *seen)
@@ -177,7 +177,7 @@ func (m *Monitor) take(s *fsm.State, may func(anyNew bool) bool) (batch []fsm.Mi
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i := range batch {
-		pending, slot := m.pending[batch[i].Kind], batch[i].Slot()
+		pending, slot := m.pending[batch[i].Kind], batch[i].TableKey()
 		batch[i] = *pending[slot] // with what was added meanwhile; only this goroutine removes
 		delete(pending, slot)
 	}

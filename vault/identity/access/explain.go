@@ -167,7 +167,7 @@ func explain(s *fsm.State, q policy.Question) Explanation {
 
 func (e *Explanation) byGrants(s *fsm.State, q policy.Question) {
 	if q.Deed.Action != fsm.ActionSignOff { // that question is about the named right, which spares the approvals to destroy
-		q.Deed = q.DecidingRight(s)
+		q.Deed = q.RequiredRight(s)
 	}
 	var denies, allows, missed []string
 	answer := q.Ask(s, func(g *fsm.Grant, misses string) {
@@ -175,7 +175,7 @@ func (e *Explanation) byGrants(s *fsm.State, q policy.Question) {
 		case misses != "":
 			missed = append(missed, text+" does not count: "+misses)
 		case g.Deny:
-			denies = append(denies, "denied by "+text+q.WhyPresumed(g))
+			denies = append(denies, "denied by "+text+q.ExplainUnknownGroups(g))
 		default:
 			allows = append(allows, "allowed by "+text)
 		}
@@ -445,7 +445,7 @@ func (f search) holder(who fsm.Who, through string, by *fsm.Grant) Holder {
 	groups := knownGroups(f.state, who)
 	var denies []string
 	for _, deny := range f.denies {
-		his := names(f.state, deny, who, groups) || policy.Presumed(deny, who, groups)
+		his := names(f.state, deny, who, groups) || policy.IsDeniedForUnknownGroups(deny, who, groups)
 		rule := deny.Rule
 		if f.deed.AnyContext() {
 			rule.Context = nil

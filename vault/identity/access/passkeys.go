@@ -32,7 +32,7 @@ func (k *Keeper) Passkeys(ctx context.Context, c policy.Principal, request strin
 	_, found.Groups = s.Passkeys().Seats(c.ID, c.Credential)
 	switch r := s.Approvals().Request(request); {
 	case r != nil:
-		found.Items = s.Approvals().DecidingPasskeys(r, c.ID)
+		found.Items = s.Approvals().EligiblePasskeys(r, c.ID)
 	case request != "": // the caller cannot tell it from a request that is hidden from them
 	case policy.Authorize(s, c, fsm.ReadGroups, fsm.Resource{}) == nil:
 		found.Items = s.Passkeys().All()

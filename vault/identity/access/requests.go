@@ -90,7 +90,7 @@ func maySee(s *fsm.State, c policy.Principal, r *fsm.ChangeRequest) bool {
 		return slices.Contains(token.Token.Terms.Keys, string(s.Concerned(cmd).Name))
 	}
 	decides := func() bool {
-		return s.Approvals().MayDecide(r, c.ID, c.Credential) || len(s.Approvals().DecidingPasskeys(r, c.ID)) > 0
+		return s.Approvals().MayDecide(r, c.ID, c.Credential) || len(s.Approvals().EligiblePasskeys(r, c.ID)) > 0
 	}
 	return r.By == c.ID || decides() || policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil
 }

@@ -234,7 +234,7 @@ func (k *Keeper) StatusFor(ctx context.Context, c policy.Principal, q StatusQuer
 		st.Cluster.Hold = nil // the last held key was released
 	}
 	master, _ := s.Master()
-	st.PostQuantum, st.PostQuantumSince = master.PostQuantum(), master.PostQuantumSince
+	st.PostQuantum, st.PostQuantumSince = master.IsPostQuantum(), master.PostQuantumSince
 	st.Wallets = s.Wallets().Count()
 	st.Keys.Living -= len(s.Keys(fsm.OwnKeys, "", control.MaxPage))
 	st.Rotation = seal.ProgressOf(s)

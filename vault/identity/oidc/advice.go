@@ -21,7 +21,7 @@ func (c claims) advice(s *fsm.State, a *fsm.ForeignAuthority, open fsm.OpenSessi
 		return []string{fmt.Sprintf("no grant names %s. The claim sub of a CI job differs for each branch, tag and environment; "+
 			"to give all of them one identity, add the provider under a new name with: %s", who, settings)}
 	case later && first == called:
-		return []string{policy.ExplainNamesake(s, who.Actor(s.ClusterID()))}
+		return []string{policy.ExplainNameCollision(s, who.Actor(s.ClusterID()))}
 	}
 	for _, g := range s.Access().Grants() {
 		if !g.Deny && g.Who.Alike(who) && s.Access().Identity(g.Who.Actor(s.ClusterID())) == nil {

@@ -132,7 +132,7 @@ func (c claims) session(p *fsm.Provider) (open fsm.OpenSession, err error) {
 		if err := c.checkEmail(p); err != nil {
 			return open, err
 		}
-		open.Name = fsm.LowerAddress(open.Name)
+		open.Name = fsm.LowercaseMailAddress(open.Name)
 	}
 	// The token's own time says nothing: a provider issues new ones all day for the login of the morning.
 	at := c.seconds("auth_time")

@@ -39,7 +39,7 @@ func (c claims) addGroups(s *fsm.State, a *fsm.ForeignAuthority, open *fsm.OpenS
 	}
 	omitted := 0
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
-		err := s.Foreign().ValidGroupName(name)
+		err := s.Foreign().CheckGroupName(name)
 		if err == nil {
 			open.Session.Groups = append(open.Session.Groups, name)
 			continue

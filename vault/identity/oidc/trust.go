@@ -92,7 +92,7 @@ func checkBinding(s *fsm.State, a fsm.ForeignAuthority, claimGiven bool) error {
 			"--preset or --subject-claim again, or change it permanently to binding by name with --subject-claim %s",
 			a.Name, was.Provider.SubjectClaim, a.Provider.IdentityClaim)}
 	}
-	if r := s.AdmitsBindingByName(); r.Code != fsm.CodeOK {
+	if r := s.CheckBindByNameLevel(); r.Code != fsm.CodeOK {
 		return &control.Refused{Code: fsm.CodeExists, Message: r.Message} // the code with which Apply refuses it
 	}
 	return nil

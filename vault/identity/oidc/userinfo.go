@@ -59,7 +59,7 @@ func (l *Logins) addUserinfo(
 	if c["email"] == nil && info["email"] != nil {
 		delete(c, "email_verified")
 		delete(c, "xms_edov")
-	} else if fsm.LowerAddress(c.name("email")) != fsm.LowerAddress(info.name("email")) {
+	} else if fsm.LowercaseMailAddress(c.name("email")) != fsm.LowercaseMailAddress(info.name("email")) {
 		delete(info, "email_verified")
 		delete(info, "xms_edov")
 	}

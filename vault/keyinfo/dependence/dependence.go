@@ -38,7 +38,7 @@ const (
 // OfKind returns what needs keys of a kind without calling, or "". No record says when such a need ends.
 func OfKind(kind *fsm.KeyKind) Obstacle {
 	switch {
-	case kind.HandedOut():
+	case kind.HasFetchableSecret():
 		return ObjectClients
 	case kind.Allows(fsm.OpTangRecover):
 		return TangBindings

@@ -22,7 +22,7 @@ func AcceptCommand(key string) string {
 
 // Signer reports whether callers sign their own messages with such a key. Issuers publish their key sets, and wallets have no dates.
 func Signer(kind *fsm.KeyKind, algorithm string) bool {
-	return kind.Allows(fsm.OpSign) && fsm.Signs(algorithm)
+	return kind.Allows(fsm.OpSign) && fsm.IsSigningAlgorithm(algorithm)
 }
 
 // MayHoldFunds reports whether each version of such a key has a blockchain address that only this version can spend from.

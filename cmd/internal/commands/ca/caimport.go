@@ -150,7 +150,7 @@ func (ca *existingCA) readChain(e *cli.Env, keyFile []byte) (err error) {
 		}
 		ca.chain = append(beside, ca.chain...)
 	}
-	if ca.chain = textfile.AsChain(ca.chain); !own(ca.chain[0]) {
+	if ca.chain = textfile.SortIntoChain(ca.chain); !own(ca.chain[0]) {
 		return cli.BadArgument(fmt.Sprintf("the private key in %s is not that of the first certificate in the chain, %.200q", ca.keyFile,
 			ca.chain[0].Subject), "the CA's own key, and only its own certificate with the chain above it")
 	}

@@ -162,7 +162,7 @@ func checkPublishFirst(ctx context.Context, c *client.Client, wait *durationpb.D
 	if wait == nil {
 		return nil
 	}
-	if err := fsm.ValidPublication(wait.AsDuration()); err != nil {
+	if err := fsm.CheckPublicationPeriod(wait.AsDuration()); err != nil {
 		return cli.BadArgument("--publish-before: "+err.Error(), "--publish-before 2d")
 	}
 	status, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})

@@ -128,7 +128,7 @@ func keyHardware(f *facts, _ arguments, t *tally) {
 
 func keyConfined(f *facts, _ arguments, t *tally) {
 	t.looked(f.eachSecret(t, func(k *vaultpb.Key, v *vaultpb.KeyVersion) {
-		if advice.KindOf(k).HandedOut() {
+		if advice.KindOf(k).HasFetchableSecret() {
 			t.problem("%s is handed out to KMIP clients", k.GetName())
 		} else if v.GetExportedAt() != nil {
 			t.problem("%s version %d was exported on %s", k.GetName(), v.GetVersion(), plain.Day(v.GetExportedAt().AsTime()))

@@ -133,7 +133,7 @@ func TestABackupOpensWithoutConclave(t *testing.T) {
 
 	files, added = w.saveWithIncrement("latest/")
 	w.checkExtracted(files, append(known, added...))
-	if first.PostQuantum() || !w.master().PostQuantum() {
+	if first.IsPostQuantum() || !w.master().IsPostQuantum() {
 		t.Error("the test did not have both kinds of master")
 	}
 }

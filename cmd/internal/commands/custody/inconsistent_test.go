@@ -98,7 +98,7 @@ func (w *watched) unsealBy(names ...string) error {
 func (w *watched) everyNodeReports(want string) {
 	w.t.Helper()
 	for _, n := range w.Nodes() {
-		if got := n.Seal.SharesTrouble(); !strings.HasSuffix(got, want) {
+		if got := n.Seal.DescribeInconsistentShares(); !strings.HasSuffix(got, want) {
 			w.t.Errorf("%s reports %q, want %q", n.ID, got, want)
 		}
 	}
@@ -115,7 +115,7 @@ func TestAnUnsealReportsAnAbsentStrayShareUntilItIsReplaced(t *testing.T) {
 	for _, n := range w.Nodes() {
 		w.await("the finding is gone", func() bool {
 			_, err := os.Stat(filepath.Join(w.dir, string(n.ID)))
-			return errors.Is(err, fs.ErrNotExist) && n.Seal.SharesTrouble() == ""
+			return errors.Is(err, fs.ErrNotExist) && n.Seal.DescribeInconsistentShares() == ""
 		})
 	}
 	w.must(errors.Join(w.unsealBy("carol", "bob"), w.Node("n2").Seal.Ready()))
@@ -135,7 +135,9 @@ func TestAStrayShareThatComesFirstBlocksNoUnseal(t *testing.T) {
 func TestAChangeWithAStrayShareIsAbortedAndCanBeRepeated(t *testing.T) {
 	for _, newMaster := range []bool{false, true} {
 		w, change := misdealt(t), custodian.Change{NewMaster: newMaster, Reason: "repair"}
-		reported := func() bool { return w.Node("n1").Seal.SharesTrouble()+w.Node("n2").Seal.SharesTrouble() != "" }
+		reported := func() bool {
+			return w.Node("n1").Seal.DescribeInconsistentShares()+w.Node("n2").Seal.DescribeInconsistentShares() != ""
+		}
 		_, err := w.changes(t, change, patient(), w.named("carol", "alice", "bob")...)
 		if !strings.Contains(fmt.Sprint(err), "dealt inconsistently") || !reported() {
 			t.Errorf("new master %t: reported %t, %v", newMaster, reported(), err)

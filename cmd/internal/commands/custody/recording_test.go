@@ -343,7 +343,7 @@ func (w *watched) saveBackup() {
 
 func (w *watched) backedUpState() []byte {
 	archive := checked(zip.NewReader(bytes.NewReader(w.backup), int64(len(w.backup))))
-	return checked(decrypt(checked(fs.ReadFile(archive, "state.age")), w.backupKey(w.master().PostQuantum())))
+	return checked(decrypt(checked(fs.ReadFile(archive, "state.age")), w.backupKey(w.master().IsPostQuantum())))
 }
 
 // answerRequest has a new machine ask for the shares of the backup, and two custodians answer.
@@ -356,7 +356,7 @@ func (w *watched) answerRequest(rehearsal bool) {
 	w.oracle.tokens[id] = seedless{token}
 	n := checked(members.Newcomer(
 		members.Description{ID: id, Datacenter: "dc1", ClusterAddr: "127.0.0.1:1", APIAddr: "127.0.0.1:2", Software: "test"}, token, w.ID))
-	if m.PostQuantum() {
+	if m.IsPostQuantum() {
 		n.Hybrid = checked(ceremony.HybridKeyOf(token, n.RosterNode()))
 	}
 	next, _ := s.Roster()
@@ -372,7 +372,7 @@ func (w *watched) answerRequest(rehearsal bool) {
 		w.record(recoveryFiles, request, file)
 		answers = append(answers, checked(epoch.ParseAnswer(file)))
 	}
-	_, _, err := w.request.Secret(checked(ceremony.Exchange(token, m.PostQuantum())), m, answers)
+	_, _, err := w.request.Secret(checked(ceremony.Exchange(token, m.IsPostQuantum())), m, answers)
 	w.must(err)
 }
 

@@ -149,7 +149,7 @@ func unlimitedKeys(ctx context.Context, c *client.Client) (names []string, _ err
 
 // keptPinned reports whether someone has chosen that a signing key keeps its key pair.
 func keptPinned(k *vaultpb.Key, class *vaultpb.Class) bool {
-	return fsm.Signs(k.GetAlgorithm()) && advice.MayPin(class) && k.GetRotateEvery().AsDuration() == 0
+	return fsm.IsSigningAlgorithm(k.GetAlgorithm()) && advice.MayPin(class) && k.GetRotateEvery().AsDuration() == 0
 }
 
 // holders returns the nodes that hold the master key when they are unsealed.

@@ -33,7 +33,7 @@ func TestAKeystoreThatPowerCutsCanLockOut(t *testing.T) {
 	socket, pin := swtpm.Socket("."), []byte("walnut gondola quartz thimble")
 	c.cfg.HSM.Soft = config.Soft{Argon2: config.Argon2{Passes: 1, MemoryKiB: 64, Threads: 1}, SealedBy: config.SealingDevice{TPM: socket}}
 	must(t, os.WriteFile(c.cfg.HSM.PIN.File, pin, 0o600))
-	must(t, tpmtest.Owned(socket).Own())
+	must(t, tpmtest.Owned(socket).TakeOwnership())
 	is(t, c.keyProtection(), Fail, "noDA")
 
 	must(t, os.MkdirAll(c.cfg.DataDir, 0o700))

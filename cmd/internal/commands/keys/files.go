@@ -160,7 +160,7 @@ func cipherCommand[R proto.Message](e *cli.Env, use, short, field string, key *c
 			}
 			src.Close() // the output may be the same file, which Windows does not replace while it is open
 			if draft, ok := w.(*os.File); ok && use == "rewrap" && out != cli.StandardStream && cli.SameFile(in, out) {
-				return wholefile.OwnAs(draft, in)
+				return wholefile.CopyOwner(draft, in)
 			}
 			return nil
 		}

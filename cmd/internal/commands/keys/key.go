@@ -153,7 +153,7 @@ func keyList(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List the keys that you may see", Args: cobra.NoArgs,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-			if err := fsm.ValidKinds(query.GetKinds()...); err != nil {
+			if err := fsm.CheckKindNames(query.GetKinds()...); err != nil {
 				return cli.BadArgument(err.Error(), "")
 			}
 			return cli.PrintList(cmd, e, &pages, withKinds(c), query, keyTable)

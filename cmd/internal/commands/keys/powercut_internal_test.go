@@ -33,7 +33,7 @@ func TestAPowerCutKeepsSyncedResults(t *testing.T) {
 	check(os.WriteFile(path, []byte(`{"action":"suspend","reason":"r","keys":[{"name":"a"},{"name":"b"}]}`+"\n"), 0o600))
 	_, synced := run(keyResult{Name: "a", RequestID: "synced"})
 	_, content := run(keyResult{Name: "b", Result: resultFailed, Detail: strings.Repeat("x", 1000+random.IntN(1000))})
-	for _, image := range powercut.Images(random, content, len(synced)) {
+	for _, image := range powercut.PossibleContents(random, content, len(synced)) {
 		check(os.WriteFile(path, image, 0o600))
 		run(keyResult{Name: "b", Result: resultFailed, Detail: "resumed"})
 		if noted, _ := run(keyResult{Name: "b"}); noted["a"].RequestID != "synced" || noted["b"].Detail != "resumed" {

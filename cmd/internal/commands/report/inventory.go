@@ -195,7 +195,7 @@ func (s *survey) item(k *vaultpb.Key, table *Strengths) item {
 		Links: []string{}, Users: labelled(k), Grants: []string{}, Tokens: append([]string{}, s.tokens[name]...), OwnUse: ownUse(fsm.KeyName(name)),
 		Held: k.GetHeld(), LimitHeld: k.GetBudget().GetHeld(),
 	}
-	it.HandedOut, it.Kind = advice.KindOf(k).HandedOut(), advice.KindName(k)
+	it.HandedOut, it.Kind = advice.KindOf(k).HasFetchableSecret(), advice.KindName(k)
 	for _, v := range k.GetVersions() {
 		one := version{
 			v.GetVersion(), v.GetState(), timeOf(v.GetCreatedAt()), maker(k, v), timeOf(v.GetLastUsedAt()), timeOf(v.GetExportedAt()),
@@ -246,7 +246,7 @@ func (s *survey) certainty(k *vaultpb.Key, last *time.Time) string {
 	switch {
 	case k.GetPublicOnly():
 		return "unknown: the private half is elsewhere"
-	case advice.KindOf(k).HandedOut():
+	case advice.KindOf(k).HasFetchableSecret():
 		return "only fetches: the key is handed out to KMIP clients, which use it outside"
 	case slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetExportedAt() != nil || v.GetOrigin() == "imported" }):
 		return "only uses in the cluster: the key is also known outside"

@@ -55,7 +55,7 @@ func (m master) exposures(k *vaultpb.Key, v *vaultpb.KeyVersion, strength Streng
 	add(m.PostQuantumSince != nil && v.GetCreatedAt().AsTime().Before(*m.PostQuantumSince), byFormerMaster)
 	add(v.GetOrigin() == "imported" || k.GetObject().GetRegistered(), byImport)
 	add(v.GetExportedAt() != nil, byExport)
-	add(advice.KindOf(k).HandedOut(), byHandout)
+	add(advice.KindOf(k).HasFetchableSecret(), byHandout)
 	return all
 }
 

@@ -154,7 +154,7 @@ func (*simulated) AwaitsAdmission() bool { return false }
 func (n *simulated) SaveBase(_ context.Context, w io.Writer) (backup.Manifest, *backup.Base, error) {
 	n.backups++
 	m, err := backup.Write(io.MultiWriter(w, &n.written), n.source())
-	return m, backup.BaseOf(n.State()), err
+	return m, backup.NewBase(n.State()), err
 }
 
 func (n *simulated) SaveIncrement(_ context.Context, w io.Writer, base *backup.Base) (backup.Manifest, error) {

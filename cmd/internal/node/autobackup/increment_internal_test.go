@@ -45,7 +45,7 @@ func (r *rig) wantSaved(dir string) {
 		r.t.Fatal(err)
 	}
 	defer func() { _, _ = base.Close(), increment.Close() }()
-	content, err := base.ContentWith(increment, r.c.BackupKey())
+	content, err := base.OpenWithIncrement(increment, r.c.BackupKey())
 	if err := errors.Join(err, increment.Manifest().Continues(base.Manifest())); err != nil {
 		r.t.Fatal(err)
 	}

@@ -80,7 +80,7 @@ func (h *Server) ServeEpoch(state func() *fsm.State) {
 
 func epochReport(s *fsm.State) EpochReport {
 	r := EpochReport{Authority: s.Cluster().Authority.Certificate, Held: !s.HeldSince().IsZero(), Members: map[fsm.NodeID]EpochMember{}}
-	for range s.Ledger().AllUnaccounted() {
+	for range s.Ledger().KeysPresumedSpent() {
 		r.LimitsHeld = true
 		break
 	}

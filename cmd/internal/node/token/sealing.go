@@ -130,4 +130,4 @@ func SealKeystore(ctx context.Context, cfg config.Config, t Token, pin []byte) e
 }
 
 // Model returns the model of the node's embedded token. It reads only the keystore's header, so it also works beside a running node.
-func Model(cfg config.Config) (string, error) { return soft.Model(softPath(cfg)) }
+func Model(cfg config.Config) (string, error) { return soft.ReadKeystoreModel(softPath(cfg)) }

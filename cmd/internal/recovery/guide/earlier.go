@@ -65,7 +65,7 @@ func (g *Guide) setAside() error {
 	if err != nil || len(names) == 0 {
 		return err
 	}
-	dir, err := wholefile.FreeName(g.path("earlier"))
+	dir, err := wholefile.UnusedName(g.path("earlier"))
 	if err != nil {
 		return err
 	}

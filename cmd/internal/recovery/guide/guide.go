@@ -84,7 +84,7 @@ func New(o Options, out io.Writer) (*Guide, error) {
 	for _, name := range o.Nodes {
 		g.nodes = append(g.nodes, fsm.NodeID(name))
 	}
-	if err := epoch.ValidNewNodes(g.nodes); err != nil {
+	if err := epoch.CheckNewNodes(g.nodes); err != nil {
 		return nil, invalid("--add-nodes: " + err.Error())
 	}
 	var err error
