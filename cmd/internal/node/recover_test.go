@@ -378,7 +378,11 @@ func TestARecoveryStopsBeforeAnEntry(t *testing.T) {
 			w.must(s.Close())
 			s = &recovery.Survivor{Dir: s.Dir, Self: s.Self, Token: s.Token, Storage: s.Storage, StopBefore: stopBefore}
 			w.must(s.Open())
-			return s.Propose(w.ctx(), "a bug", complete, func(e recovery.Event) { listed, _ = e.(recovery.Dropped) })
+			return s.Propose(w.ctx(), "a bug", complete, func(e recovery.Event) {
+				if dropped, is := e.(recovery.Dropped); is {
+					listed = dropped
+				}
+			})
 		}
 		if _, err := propose(index+1000, false); err == nil || !strings.Contains(err.Error(), "no command with that index") {
 			t.Errorf("an index beyond the log: %v", err)
