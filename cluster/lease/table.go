@@ -213,7 +213,7 @@ func (t *Table) judge(r Renew) (outvoted bool) {
 }
 
 // majorityAgreedAt reports whether most voters have shown this leader's history at an index or later. Their earlier word says nothing
-// about an entry that the leader alone has applied wrongly, and the first healthy node to report that entry would be stopped for good.
+// about an entry that the leader alone has applied wrongly, and the first healthy node to report it would be stopped permanently.
 func (t *Table) majorityAgreedAt(index uint64) bool {
 	agreeing := 0
 	for _, v := range t.voters {
