@@ -327,18 +327,22 @@ part fuzz-vault "each fuzz target of vault" fuzz=vault
 part fuzz-front "each fuzz target of transport and cmd" fuzz='transport cmd'
 part fuzz-wallets "our Ethereum and Solana parsers are fuzzed against those of geth and solana-go" fuzz=interop/wallets
 
-# The whole race run takes about an hour, so each of these has a share of it. The tests of the node are shared out by their names.
+# The whole race run takes hours, and a test binary's limit is one hour. The tests of the node are shared out by their names.
 raced_whole() { raced -skip "$(exactly "${unraced[@]}")" "$@"; }
-part race-core "all tests of cluster, fsm, hsm and internal, with the race detector"
-part_race-core() { raced_whole ./cluster/... ./fsm/... ./hsm/... ./internal/...; }
+part race-core "all tests of cluster, hsm and internal, with the race detector"
+part_race-core() { raced_whole ./cluster/... ./hsm/... ./internal/...; }
+part race-fsm "all tests of fsm, with the race detector"
+part_race-fsm() { raced_whole ./fsm/...; }
 part race-vault "all tests of vault and transport, with the race detector"
 part_race-vault() { raced_whole ./vault/... ./transport/...; }
 part race-cmd "all tests of the commands, with the race detector"
 part_race-cmd() { raced_whole $(packages | grep '^./cmd/' | grep -vxF $node); }
 part race-node-a "the tests of the node whose names begin with A, with the race detector"
 part_race-node-a() { raced_whole -run '^TestA' $node; }
-part race-node-b "the other tests of the node, with the race detector"
-part_race-node-b() { raced -skip "^TestA|$(exactly "${unraced[@]}")" $node; }
+part race-node-b "the tests of the node whose names begin with B to N, with the race detector"
+part_race-node-b() { raced_whole -run '^Test[B-N]' $node; }
+part race-node-c "the other tests of the node, with the race detector"
+part_race-node-c() { raced -skip "^Test[A-N]|$(exactly "${unraced[@]}")" $node; }
 
 # run_package PART runs the tests of a row that names its package.
 run_package() {
