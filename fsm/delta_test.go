@@ -2,6 +2,7 @@ package fsm_test
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -76,4 +77,52 @@ func TestWhatBringsMaterial(t *testing.T) {
 			t.Errorf("%T: %+v, %v", step.Command, r, events)
 		}
 	}
+}
+
+// framed returns records as a delta has them, each with its length and its checksum.
+func framed(all ...record) []byte {
+	b := sealed(all...)
+	return b[len(magicLine) : len(b)-4-sha256.Size]
+}
+
+// runOf returns a delta's reference to unchanged records of the earlier state.
+func runOf(from, count int) record {
+	return record{255, canonicalCBOR(struct {
+		From  int `cbor:"1,keyasint,omitempty"`
+		Count int `cbor:"2,keyasint,omitempty"`
+	}{from, count})}
+}
+
+// FuzzAnAppliedDeltaSurvivesASnapshot gives one record of the delta a right length and checksum, so that its mutations are decoded.
+func FuzzAnAppliedDeltaSurvivesASnapshot(f *testing.F) {
+	data := snapshot(f, furnished(f).m.State())
+	earlier, all := restored(f, data).State(), records(f, data)
+	apply := func(before []byte, r record, after []byte) (*fsm.State, error) {
+		return earlier.ApplyDelta(bytes.NewReader(slices.Concat(before, framed(r), after)))
+	}
+	add := func(before []byte, r record, after []byte) {
+		after = append(after, 0, 0, 0, 0)
+		if got, err := apply(before, r, after); err != nil || got.Digest() != earlier.Digest() {
+			f.Fatalf("the seed of kind %d does not give the same state: %v", r.kind, err)
+		}
+		f.Add(before, r.kind, r.body, after)
+	}
+	add(nil, runOf(0, len(all)), nil)
+	for i, r := range all {
+		if i == 0 || r.kind != all[i-1].kind {
+			add(framed(runOf(0, i)), r, framed(runOf(i+1, len(all)-i-1)))
+		}
+	}
+	f.Fuzz(func(t *testing.T, before []byte, kind byte, body, after []byte) {
+		later, err := apply(before, record{kind, body}, after)
+		if err != nil {
+			if !errors.Is(err, fsm.ErrSnapshot) {
+				t.Fatalf("an error of another kind: %v", err)
+			}
+			return
+		}
+		if restored(t, snapshot(t, later)).State().Digest() != later.Digest() {
+			t.Fatal("the state has another digest after a snapshot and a restore")
+		}
+	})
 }

@@ -4,13 +4,19 @@ import (
 	"bytes"
 	"crypto/aes"
 	"crypto/cipher"
+	"crypto/hkdf"
+	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"hash/crc32"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
+	"filippo.io/age"
 	"github.com/fxamacker/cbor/v2"
+	"golang.org/x/crypto/chacha20poly1305"
 )
 
 // materialsOf returns the material of each version that opens, by its key's ID and its number.
@@ -134,6 +140,65 @@ func FuzzAnIncrementNeverPanics(f *testing.F) {
 		if a, err := ReadArchive(bytes.NewReader(file), int64(len(file)), func(string) {}); err == nil && state.AddIncrement(a) == nil {
 			state.LacksKeysOf(a)
 			materialsOf(state)
+		}
+	})
+}
+
+// encrypterFor returns a function that encrypts one chunk under the archive's own age header, which saves a key exchange for each text.
+func encrypterFor(a *Archive, m *master) func(text []byte) []byte {
+	header := checked(age.ExtractHeader(bytes.NewReader(a.encrypted)))
+	start := a.encrypted[:len(header)+ageNonceSize]
+	key := checked(hkdf.Key(sha256.New, checked(age.DecryptHeader(header, m)), start[len(header):], "payload", chacha20poly1305.KeySize))
+	aead := checked(chacha20poly1305.New(key))
+	onlyChunk := [chacha20poly1305.NonceSize]byte{11: 1}
+	return func(text []byte) []byte { return aead.Seal(bytes.Clone(start), onlyChunk[:], text, nil) }
+}
+
+// FuzzOpenReportsEveryChangedKey varies the manifest, one share and the state. The state is encrypted again, and one of its records
+// gets a right checksum, so that only the digest can reveal a change.
+func FuzzOpenReportsEveryChangedKey(f *testing.F) {
+	backup, shares, intact := openVector(f, "classical")
+	var bodies [][]byte // one record of each kind, because small inputs are mutated better
+	var records []byte
+	for rest := recordsOf(backup, intact); len(rest) > 0; {
+		body := intactBody(rest)
+		if len(bodies) == 0 || body[0] != bodies[len(bodies)-1][0] {
+			bodies, records = append(bodies, body), append(records, framed(body)...)
+		}
+		rest = rest[frameSize+len(body):]
+	}
+	backup.manifest.Digest = stateDigest(records)
+	encrypt := encrypterFor(backup, intact.master)
+	open := func(m archiveManifest, second Share, text []byte) (s *State, reported bool, err error) {
+		a := &Archive{manifest: m, encrypted: encrypt(text), damaged: func(string) { reported = true }}
+		s, err = a.Open([]Share{shares[0], second})
+		return s, reported, err
+	}
+	text := slices.Concat([]byte(snapshotMagic), records, make([]byte, endMarkSize+sha256.Size))
+	want, reported, err := open(backup.manifest, shares[1], text)
+	if err != nil || reported || len(want.keys) == 0 {
+		f.Fatalf("the seed does not open with its keys: %v; damage is reported: %t", err, reported)
+	}
+	for _, body := range bodies {
+		before, after, _ := bytes.Cut(text, framed(body))
+		f.Add(checked(json.Marshal(backup.manifest)), shares[1].dealing, shares[1].point[:], before, body, after)
+	}
+	f.Fuzz(func(t *testing.T, manifest []byte, dealing string, point, before, body, after []byte) {
+		var m archiveManifest
+		text := slices.Concat(before, framed(body), after)
+		if json.Unmarshal(manifest, &m) != nil || len(text) > ageChunkSize {
+			return
+		}
+		second := shares[1]
+		second.dealing = dealing
+		copy(second.point[:], point)
+		got, reported, err := open(m, second, text)
+		switch {
+		case err != nil:
+		case got.master.keys != intact.master.keys:
+			t.Error("the backup opens with other master keys")
+		case !reported && m.Digest == backup.manifest.Digest && !reflect.DeepEqual(got.keys, want.keys):
+			t.Error("the keys differ, and no damage is reported")
 		}
 	})
 }
