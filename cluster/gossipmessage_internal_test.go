@@ -10,6 +10,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 )
 
 func gossipKey(first byte) []byte {
@@ -196,4 +197,45 @@ func TestGateReadsStreams(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+}
+
+// finiteConn is a connection whose peer has sent some bytes and closed it.
+type finiteConn struct {
+	net.Conn
+	unread *strings.Reader
+}
+
+func (c finiteConn) Read(b []byte) (int, error) { return c.unread.Read(b) }
+func (finiteConn) SetDeadline(time.Time) error  { return nil }
+
+// FuzzTheGateReadsExactlyOneMessage sends the input as it is. It also sends it sealed with the key, because no mutation passes GCM.
+func FuzzTheGateReadsExactlyOneMessage(f *testing.F) {
+	s := testSeal(f, 1, "test")
+	g := &gossipGate{seal: s}
+	accepts := func(t testing.TB, sent string) bool {
+		unread := strings.NewReader(sent)
+		got, err := g.read(&gossipConn{Conn: finiteConn{unread: unread}, gate: g})
+		if err != nil && !errors.Is(err, errGossip) {
+			t.Fatalf("an error of another kind: %v", err)
+		}
+		if consumed := sent[:len(sent)-unread.Len()]; err == nil && string(got) != consumed {
+			t.Fatalf("the gate read %q, and passes on %q", consumed, got)
+		}
+		return err == nil
+	}
+	for _, plain := range []string{goodPing, pushPull("\x02", "\x00", goodState+goodState)} {
+		sent := s.closeStream(f, plain) + "more"
+		if !accepts(f, sent) {
+			f.Fatalf("the seed %q is refused", plain)
+		}
+		f.Add(sent)
+		f.Add(plain)
+	}
+	f.Fuzz(func(t *testing.T, input string) {
+		accepts(t, input)
+		fits := 1+s.aead.NonceSize()+len(input)+s.aead.Overhead() <= maxGossipStream
+		if want := fits && s.stream([]byte(input)) == nil; accepts(t, s.closeStream(t, input)+"more") != want {
+			t.Errorf("the sealed input is accepted: %t, want %t", !want, want)
+		}
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -38,6 +39,25 @@ func TestPeerIDHasOneReading(t *testing.T) {
 		}
 		if err != nil && !errors.Is(err, cluster.ErrPeer) {
 			t.Fatal(err)
+		}
+	})
+}
+
+func FuzzAPeersURIHasOneReading(f *testing.F) {
+	// url.Parse, and so crypto/x509, keeps neither the case of the scheme nor an empty fragment.
+	canonical := regexp.MustCompile(`^(?i:spiffe)://blue/node/([a-z0-9.-]{1,63})#?$`)
+	for _, seed := range []string{"spiffe://blue/node/n1", "spiffe://a@blue:1/node/%6e1?b#c", "spiffe://red/node/n1"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		u, err := url.Parse(text)
+		if err != nil {
+			return
+		}
+		id, err := cluster.PeerID(&x509.Certificate{URIs: []*url.URL{u}}, "blue")
+		switch want := canonical.FindStringSubmatch(text); {
+		case want == nil && !errors.Is(err, cluster.ErrPeer), want != nil && (err != nil || string(id) != want[1]):
+			t.Errorf("%q is read as node %q, %v", text, id, err)
 		}
 	})
 }

@@ -1,8 +1,11 @@
 package members_test
 
 import (
+	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +13,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/seal"
@@ -196,5 +200,52 @@ func TestWhoeverLeavesIsOutAtOnce(t *testing.T) {
 			}
 			c.Up("n2")
 		})
+	}
+}
+
+// FuzzNoNodeJoinsWithoutTheSecret starts from a request in which only the secret is wrong. The token is fixed and the request carries
+// its own public keys, so the seed means the same in every fuzzing process.
+func FuzzNoNodeJoinsWithoutTheSecret(f *testing.F) {
+	c := vaulttest.Found(f)
+	n1 := c.Node("n1")
+	const tokenID = "822a95dc-98d5-4c39-97ea-44d73cb604c6"
+	secret := sha256.Sum256([]byte("no mutation finds this secret"))
+	hash := sha256.Sum256(secret[:])
+	c.Propose(fsm.CreateJoinToken{ID: tokenID, Node: "n2", Hash: hash[:], ExpiresAt: n1.Replica.State().Time().Add(24 * time.Hour)})
+	cheap := soft.Options{Argon2: soft.Argon2{Time: 1, MemoryKiB: 64, Threads: 1}}
+	device, err := soft.Create(filepath.Join(f.TempDir(), "token"), []byte("123456"), cheap)
+	if err != nil {
+		f.Fatal(err)
+	}
+	token := members.JoinToken{ShownToken: members.ShownToken{ID: tokenID, Secret: secret[:]}}
+	n2 := members.Description{ID: "n2", Datacenter: "dc1", ClusterAddr: "127.0.0.1:2", APIAddr: "127.0.0.1:3"}
+	right, err := members.JoinRequest(token, n2, device)
+	if err := errors.Join(err, device.Close()); err != nil {
+		f.Fatal(err)
+	}
+	join := func(t testing.TB, request []byte) error {
+		answer, err := n1.Members.HandleJoin(t.Context(), request)
+		if err != nil {
+			t.Fatalf("the request gets no answer: %v", err)
+		}
+		_, err = members.JoinReply(answer)
+		return err
+	}
+	wrong := bytes.Replace(right, secret[:], make([]byte, len(secret)), 1)
+	if err := join(f, wrong); !errors.Is(err, control.ErrToken) {
+		f.Fatalf("the seed is not refused for its secret: %v", err)
+	}
+	f.Add(wrong)
+	f.Fuzz(func(t *testing.T, request []byte) {
+		if err := join(t, request); !errors.Is(err, control.ErrToken) && !errors.Is(err, control.ErrInvalid) {
+			t.Errorf("got %v, want a refusal of the token or the request", err)
+		}
+		if nodes := n1.Replica.State().Nodes(); len(nodes) != 1 {
+			t.Fatalf("the cluster has %d nodes", len(nodes))
+		}
+	})
+	// This check comes last because it uses the token up.
+	if err := join(f, right); err != nil {
+		f.Errorf("the seed with the right secret: %v", err)
 	}
 }

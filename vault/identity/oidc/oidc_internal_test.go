@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -129,6 +130,35 @@ func FuzzKeySet(f *testing.F) {
 		}
 		if again, err := ReadKeySet(set); err != nil || string(again) != string(set) {
 			t.Errorf("%s reads back as %s, %v", set, again, err)
+		}
+	})
+}
+
+// FuzzOnlyALoginIsRelayed checks that a caller cannot choose the client, the scopes or another grant: the node adds the client secret.
+func FuzzOnlyALoginIsRelayed(f *testing.F) {
+	provider := &fsm.Provider{ClientSecret: []byte("sealed"), Scopes: []string{"email"}}
+	for _, form := range []string{
+		"nonce=n&max_age=0&scope=admin&client_id=other",
+		"grant_type=authorization_code&code=c&redirect_uri=http%3A%2F%2Flocalhost&code_verifier=v&grant_type=password",
+		"grant_type=" + deviceGrant + "&device_code=d&scope=admin&refresh_token=r",
+	} {
+		if _, err := relayedForm(provider, form); err != nil {
+			f.Fatalf("%s: %v", form, err)
+		}
+		f.Add(form)
+	}
+	f.Add("grant_type=client_credentials")
+	harmless := []string{
+		"nonce", "max_age", "acr_values", "code_challenge", "code_challenge_method", "code", "redirect_uri", "code_verifier", "device_code",
+	}
+	f.Fuzz(func(t *testing.T, form string) {
+		kept, _ := relayedForm(provider, form) // a refused form has no parameters
+		for name, values := range kept {
+			isLogin := name == "grant_type" && (values[0] == codeGrant || values[0] == deviceGrant)
+			isOurScope := name == "scope" && values[0] == "openid email"
+			if allowed := isLogin || isOurScope || slices.Contains(harmless, name); !allowed || len(values) != 1 {
+				t.Errorf("%s is relayed as %q", name, values)
+			}
 		}
 	})
 }
