@@ -13,8 +13,10 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -250,17 +252,39 @@ func TestOptionsAndErrorsPassThrough(t *testing.T) {
 	expect(t, r.serve("POST", "/rpc/ethereum", body), "503 ", "-32002")
 }
 
+// FuzzEveryReplyIsJSON also checks that no call is served with a query that would be ignored in part.
 func FuzzEveryReplyIsJSON(f *testing.F) {
-	f.Add(call("eth_signTransaction", payment(receiver, 0, 1)) + call("personal_sign", `"0x00"`, `"a"`, "null"))
-	for body := range badRequests {
-		f.Add(body)
+	serve := func(r *recorder, query, body string) *httptest.ResponseRecorder {
+		w, request := httptest.NewRecorder(), httptest.NewRequest("POST", "/rpc/ethereum/hot", strings.NewReader(body))
+		request.URL.RawQuery = query
+		ethereum.New(r).ServeHTTP(w, request)
+		return w
 	}
-	f.Fuzz(func(t *testing.T, body string) {
+	sign := call("eth_signTransaction", payment(receiver, 0, 1))
+	for _, query := range []string{"chain_id=1", "path=0%2F1&to_path=0/2&chain_id=0x1"} {
 		r := new(recorder)
-		_, reply, _ := strings.Cut(r.serve("POST", "/rpc/ethereum", body), " ")
-		out := bytes.NewBufferString(reply)
-		ethereum.New(r).ServeStream(t.Context(), strings.NewReader(body), out)
-		for line := range bytes.Lines(out.Bytes()) {
+		if w := serve(r, query, sign); len(r.requests) == 0 {
+			f.Fatalf("the seed %s reaches no wallet: %s", query, w.Body)
+		}
+		f.Add(query, sign)
+	}
+	f.Add("", sign+call("personal_sign", `"0x00"`, `"a"`, "null"))
+	for body := range badRequests {
+		f.Add("", body)
+	}
+	understood := regexp.MustCompile(`^(?s:path=.*|to_path=.*|chain_id=(0*[1-9][0-9]*|0x0*[1-9a-fA-F][0-9a-fA-F]*))$`)
+	f.Fuzz(func(t *testing.T, query, body string) {
+		r := new(recorder)
+		w := serve(r, query, body)
+		if w.Code != http.StatusBadRequest {
+			for name, values := range must(url.ParseQuery(query)) {
+				if len(values) != 1 || strings.Contains(name, "=") || !understood.MatchString(name+"="+values[0]) {
+					t.Errorf("the call is served with %s=%q", name, values)
+				}
+			}
+		}
+		ethereum.New(r).ServeStream(t.Context(), strings.NewReader(body), w.Body)
+		for line := range bytes.Lines(w.Body.Bytes()) {
 			if !json.Valid(line) {
 				t.Fatalf("the reply is %q", line)
 			}

@@ -18,6 +18,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -438,4 +441,59 @@ func TestTheImportOfAnHMACKeyNamesItsOnlyHash(t *testing.T) {
 	short := fmt.Sprintf(`{"ciphertext": %q, "type": "hmac-sha512"}`, w.wrapped("owner", []byte(rand.Text()+"padded")))
 	w.expect(400, "truncate -s 64", "owner", "PUT", "transit/keys/short/import", short)
 	w.expect(400, "move-from-vault", "owner", "PUT", "transit/verify/mac", `{"input": "", "hmac": "vault:v1:AAAA"}`)
+}
+
+// denyingAPI describes every mount and key as empty, and denies all other calls. It fails the test for a request that gRPC cannot send.
+type denyingAPI struct {
+	grpc.ClientConnInterface
+	t         testing.TB
+	encrypted *vaultpb.EncryptRequest
+}
+
+func (a *denyingAPI) Invoke(_ context.Context, _ string, args, _ any, _ ...grpc.CallOption) error { // any: as gRPC declares it
+	if _, err := proto.Marshal(args.(proto.Message)); err != nil {
+		a.t.Errorf("%T: %v", args, err)
+	}
+	switch request := args.(type) {
+	case *vaultpb.GetMountRequest, *vaultpb.GetKeyRequest:
+		return nil
+	case *vaultpb.EncryptRequest:
+		a.encrypted = proto.CloneOf(request)
+	}
+	return kind.New(kind.Denied, "the test denies it", nil)
+}
+
+// FuzzAFormStaysInItsNamespace varies the headers and the form, which FuzzRequests does not send.
+func FuzzAFormStaysInItsNamespace(f *testing.F) {
+	send := func(t testing.TB, namespace, token, authorization, contentType, body string) *vaultpb.EncryptRequest {
+		r := httptest.NewRequest(http.MethodPost, transit.Prefix+"transit/encrypt/k", strings.NewReader(body))
+		r.Header = http.Header{
+			"X-Vault-Namespace": {namespace}, "X-Vault-Token": {"", token}, "Authorization": {authorization}, "Content-Type": {contentType},
+		}
+		if got := transit.Authorization(r); token != "" && got != nil && !slices.Equal(got, []string{"Bearer " + token}) {
+			t.Errorf("the token %q is passed on as %q", token, got)
+		}
+		api, answer := &denyingAPI{t: t}, httptest.NewRecorder()
+		transit.New(api, func(context.Context) error { return nil }, nil).ServeHTTP(answer, r)
+		if answer.Code >= http.StatusInternalServerError || !json.Valid(answer.Body.Bytes()) {
+			t.Errorf("%d %s", answer.Code, answer.Body)
+		}
+		return api.encrypted
+	}
+	const formType, form = "application/x-www-form-urlencoded; charset=utf-8", "plaintext=aGk%3D&key_version=1&other=a&other=b"
+	if got := send(f, "eu/", "t", "", formType, form); got.GetName() != "eu/k" || string(got.GetPlaintext()) != "hi" {
+		f.Fatalf("the seed reaches the API as %v", got)
+	}
+	f.Add("eu/", "t", "", formType, form)
+	f.Add("/root", "", "Bearer t", formType, ` {"plaintext": "aGk="}`)
+	f.Fuzz(func(t *testing.T, namespace, token, authorization, contentType, body string) {
+		got := send(t, namespace, token, authorization, contentType, body)
+		want := strings.Join(strings.FieldsFunc(namespace+"/k", func(c rune) bool { return c == '/' }), "/")
+		if want == "root/k" { // Vault's name for no namespace
+			want = "k"
+		}
+		if got != nil && got.GetName() != want {
+			t.Errorf("the namespace %q leads to the key %q", namespace, got.GetName())
+		}
+	})
 }
