@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/grpc"
@@ -84,7 +85,7 @@ func New(conn grpc.ClientConnInterface) http.Handler {
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(description)
 	})
-	mux.Handle(Prefix, named(gateway))
+	mux.Handle(Prefix, named(onlyUTF8(gateway)))
 	return mux
 }
 
@@ -151,6 +152,18 @@ func named(next http.Handler) http.Handler {
 			}
 			w.Header().Set(RequestID, r.Header.Get(RequestID))
 			r = withRequestBody(r)
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// onlyUTF8 refuses a path or a query that is not UTF-8. Protobuf cannot encode such text, so the agent could not forward the request.
+func onlyUTF8(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		query, _ := url.QueryUnescape(r.URL.RawQuery) // described refuses a malformed escape
+		if !utf8.ValidString(r.URL.Path) || !utf8.ValidString(query) {
+			Refuse(w, status.Error(codes.InvalidArgument, "the path and the query must be UTF-8"))
+			return
 		}
 		next.ServeHTTP(w, r)
 	})

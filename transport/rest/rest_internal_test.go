@@ -14,7 +14,9 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 )
@@ -24,11 +26,19 @@ type emptyAPI struct{ asked proto.Message }
 
 func (a *emptyAPI) Invoke(_ context.Context, _ string, args, _ any, _ ...grpc.CallOption) error {
 	a.asked = args.(proto.Message)
-	return nil
+	return encode(a.asked)
 }
 
 func (*emptyAPI) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
 	return new(oneReply), nil
+}
+
+// encode fails as a connection to another process does, such as the agent's.
+func encode(request proto.Message) error {
+	if _, err := proto.Marshal(request); err != nil {
+		return status.Error(codes.Internal, err.Error())
+	}
+	return nil
 }
 
 type oneReply struct {
@@ -37,7 +47,7 @@ type oneReply struct {
 }
 
 func (*oneReply) Header() (metadata.MD, error) { return nil, nil }
-func (*oneReply) SendMsg(any) error            { return nil }
+func (*oneReply) SendMsg(m any) error          { return encode(m.(proto.Message)) }
 func (*oneReply) CloseSend() error             { return nil }
 
 func (s *oneReply) RecvMsg(any) error {
@@ -75,6 +85,9 @@ func FuzzNoRequestCausesAnInternalError(f *testing.F) {
 			f.Fatalf("%q: %d %s", seed, w.Code, w.Body)
 		}
 		f.Add(seed[0], seed[1], seed[2])
+	}
+	for _, notUTF8 := range []string{"/api/v1/keys/%ff", "/api/v1/keys/%ff:jwks", "/api/v1/keys?prefix=%ff", "/api/v1/keys?prefix=\xff"} {
+		f.Add("GET", notUTF8, "")
 	}
 	// Mutations rarely guess a name, so each route has seeds with the names of its parameters and fields.
 	var doc struct {
