@@ -165,7 +165,7 @@ func (p Paper) Identity() (*Identity, error) {
 	}
 	opener, err1 := age.ParseX25519Identity(agePrefix + string(letters))
 	share, err2 := DecodeShare(encoded)
-	if err1 != nil || err2 != nil || layout < paperLayout { // the causes may quote the key
+	if err1 != nil || err2 != nil || layout < paperLayout || stored.Generation == 0 { // the causes may quote the key
 		return nil, fmt.Errorf("%w: the checksums match, but this is not an identity that this release knows", ErrPaper)
 	}
 	defer share.Wipe()

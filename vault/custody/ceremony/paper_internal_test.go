@@ -29,15 +29,14 @@ func FuzzAPaperIsWrittenAsItWasRead(f *testing.F) {
 			f.Fatalf("the seed of layout %d: %v", layout, err)
 		}
 		f.Add(seed)
+		f.Add(seed[:generationAt]) // generation 0
 	}
 	f.Fuzz(func(t *testing.T, input []byte) {
 		content := make([]byte, paperBytes-4)
 		copy(content, input)
 		id, err := paperOf(content).Identity()
 		if err != nil {
-			// StoreShare is what refuses generation 0, with its own sentinel.
-			noGeneration := content[generationAt] == 0 && content[generationAt+1] == 0 && errors.Is(err, ErrIdentity)
-			if !errors.Is(err, ErrPaper) && !noGeneration {
+			if !errors.Is(err, ErrPaper) {
 				t.Fatalf("an error of another kind: %v", err)
 			}
 			return
