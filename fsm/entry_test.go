@@ -266,8 +266,12 @@ func FuzzDecodeEntryNeverPanics(f *testing.F) {
 		if diff := cmp.Diff(e, back, cmpopts.EquateEmpty()); err != nil || diff != "" {
 			t.Fatalf("%v\n%s", err, diff)
 		}
-		m := fsm.New()
-		if _, _, err := m.Apply(1, data); err != nil {
+		first, _ := e.Command.(fsm.InitCluster)
+		_, _, err = fsm.New().Apply(1, data)
+		if first.FeatureLevel > fsm.FeatureLevel && errors.Is(err, fsm.ErrUnknownEntry) {
+			return // a node must stop at a level that it does not understand
+		}
+		if err != nil {
 			t.Fatalf("it decodes, and stops the node: %v", err)
 		}
 	})
