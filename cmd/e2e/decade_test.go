@@ -131,9 +131,26 @@ func newDecade(t *testing.T) *decade {
 	for name, officer := range d.officers {
 		d.addPerson(name, officer, name)
 	}
+	d.acknowledgeCopies()
 	d.types(grantingSignOff, "grant ledger sign-off ledger")
 	d.work()
 	return d
+}
+
+// acknowledgeCopies closes the events that setUp caused, when it tried the revoked copies of Ben's and the application's credentials.
+func (d *decade) acknowledgeCopies() {
+	const copies = 2
+	var events []shownAlert
+	eventually(d.t, time.Minute, "each revoked copy has raised an event", func() error {
+		events = slices.DeleteFunc(d.alerts(), func(a shownAlert) bool { return a.Name != "revoked-credential-used" })
+		if len(events) != copies {
+			return fmt.Errorf("the events are %v", events)
+		}
+		return nil
+	})
+	for _, a := range events {
+		d.types(settingUp, "alerts --acknowledge "+a.Event)
+	}
 }
 
 // addPerson gives a post to a person whose context names their files.
