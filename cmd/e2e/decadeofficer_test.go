@@ -194,6 +194,10 @@ func (d *decade) replaceCredentials(a shownAlert) {
 			person.ok(d.t, "client-cert", "renew")
 			continue
 		}
+		// A certificate can enter the last tenth of its life during the month off. Its timer has now renewed it, so the alert must clear.
+		if _, hasTimer := d.timers[name]; hasTimer && d.clock.Now().Sub(d.restartedAt) < time.Hour {
+			continue
+		}
 		switch name {
 		case "mariadb":
 			d.desk.must(os.Remove(filepath.Join(d.desk.dir, "mariadb", "mariadb.cnf")))
