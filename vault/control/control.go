@@ -83,6 +83,7 @@ func New(cfg Config) *Plane {
 	})
 	Handle(p, kindDisk, func(context.Context, struct{}) (space.Report, error) { return cfg.Disk.Report(), nil })
 	p.Clock = &Clock{plane: p, comparing: semaphore.NewWeighted(1), kept: keptTime{elapsed: cfg.Elapsed}}
+	p.Clock.kept.agreed = p.Clock.Known
 	Handle(p, kindClock, func(context.Context, struct{}) (clockReading, error) { return p.Clock.readClock(), nil })
 	return p
 }

@@ -21,11 +21,15 @@ const (
 	keepTimeEvery = time.Hour
 	// kept time follows the clocks by one part of keptPace: clocks that are set a little now and then cost nothing, and a small jump ends by itself.
 	keptPace = 100
+	// freshConfirmation is the age up to which a confirmation's time stands for the present. A node looks for one every clockPeriod.
+	freshConfirmation = maxLeap / 2
 )
 
 // keptTime is the time that a node keeps.
 type keptTime struct {
 	elapsed func() time.Duration // since whatever moment, sleep included
+	// agreed returns the median of the nodes' clocks.
+	agreed func() (now time.Time, sure bool)
 
 	mu        sync.Mutex
 	known     bool
@@ -34,12 +38,16 @@ type keptTime struct {
 	confirmed uint64        // index at which somebody said last, for all that this node knows, what the time is
 }
 
-// now is the kept time; false while this node has kept none. What an administrator confirmed since counts from when it is noticed.
+// now returns the kept time, or false while this node has kept none. A new confirmation replaces the kept time.
 func (k *keptTime) now(s *fsm.State) (time.Time, bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if said := s.Cluster().Kept; k.known && said.Index > k.confirmed {
 		k.time, k.at, k.confirmed = said.Time.Time(), k.elapsed(), said.Index
+		// A node that was cut off, or that replays its log, sees a confirmation late. It would stay behind by that delay, and pass the
+		// error on to nodes that start. It forgets the time instead, and tendTime asks the other nodes.
+		present, _ := k.agreed()
+		k.known = present.Sub(k.time).Abs() <= freshConfirmation
 	}
 	return k.time.Add(k.elapsed() - k.at), k.known
 }
