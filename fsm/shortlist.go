@@ -154,8 +154,8 @@ func (s *State) ShortlistLosses(now Time, d time.Duration) Shortlist {
 // ShortlistDue selects the keys that have something planned between now and until, according to their Calendar or their Fates.
 func (s *State) ShortlistDue(until Time) Shortlist {
 	unscheduled := s.rangeOfMarks(markHeld, 0, 0)
-	return Shortlist{append(s.scheduledRanges(until, DueRotate, DueRenew, DueDeactivate, DueProcessingEnd, DueRetire, DueDestroy),
-		unscheduled)}
+	scheduled := s.scheduledRanges(until, DueRotate, DueActivate, DueRenew, DueDeactivate, DueProcessingEnd, DueRetire, DueDestroy)
+	return Shortlist{append(scheduled, unscheduled)}
 }
 
 // scheduledRanges returns index ranges that cover every key with a date of the given kinds up to until.

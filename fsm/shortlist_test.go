@@ -65,12 +65,16 @@ func checkShortlists(s *fsm.State) (err error) {
 
 func comingDates(s *fsm.State, k *fsm.Key) []fsm.Time {
 	calendar := s.Schedule().Calendar(k)
+	fates := s.Schedule().Fates(k, s.Time())
 	all := []fsm.Time{calendar.NextRotation}
 	for i, v := range k.Versions {
 		if v.State == fsm.StateDestroyScheduled {
 			all = append(all, v.DestroyAt)
 		} else if v.Dates == nil || v.Dates.ProcessingEndedAt.IsZero() {
 			all = append(all, calendar.Versions[i].Originator, calendar.Versions[i].Recipient)
+			if v.State <= fsm.StateCompromised {
+				all = append(all, fates[i].StopsAt)
+			}
 		}
 	}
 	return all
