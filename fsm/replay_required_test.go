@@ -13,7 +13,7 @@ import (
 
 // isReplayed reports whether DESIGN.md promises a replay of the action.
 func (p restoreProperty) isReplayed(action fsm.Action) bool {
-	return strings.HasPrefix(p.claims[action], "again: ") || action == "key.mount"
+	return strings.HasPrefix(p.claims[action], "again: ") || action == "key.mount" || action == fsm.ActionCancelDestroy
 }
 
 // mustReplay reports whether a restore must repeat what the last entry of h did to a fact. The exceptions are the
@@ -29,6 +29,9 @@ func (p restoreProperty) mustReplay(h timeline, f fact) bool {
 	case last.action == "key.due" && (leadsTo("destroying") || leadsTo("destroy-scheduled")):
 		// A destruction must be scheduled again, and auto_destroy starts its period again.
 		return false
+	case last.action == "key.due" && slices.ContainsFunc(last.events, unpublishes):
+		// The restored schedule withdraws the version itself, when the certificates that it may have lost have expired too.
+		return false
 	case last.action == "authority.trust" && h[len(h)-2].state.Foreign().Authority(last.events[0].SubjectID) == nil:
 		// Trusting a CA again adds access. Its former denials return with it, and also count for other rules of the same CA.
 		return false
@@ -40,6 +43,9 @@ func (p restoreProperty) mustReplay(h timeline, f fact) bool {
 	}
 	return p.isReplayed(last.action)
 }
+
+// unpublishes reports whether the event is the scheduled withdrawal of an issuer's replaced version.
+func unpublishes(e fsm.Event) bool { return e.Reason == "its successor has taken over" }
 
 // isMoot reports whether the keys that a fact concerns are lost or held.
 func isMoot(s *fsm.State, f fact) bool {
@@ -93,6 +99,10 @@ func (p restoreProperty) checkExamples() {
 		p.checkExample(*start, func(c changer) { c.do(command) })
 	}
 	p.checkExample(*signedOff(p.T).stage, func(c changer) { c.do(fsm.WithdrawSignOff{Name: "k"}) })
+	scheduled := signedOff(p.T)
+	scheduled.must(ofK(fsm.ActionDeactivate, 1, "r"))
+	scheduled.must(ofK(fsm.ActionDestroy, 1, "r"))
+	p.checkExample(*scheduled.stage, func(c changer) { c.do(ofK(fsm.ActionCancelDestroy, 1, "r")) })
 	p.checkExample(*newRenewing(p.T).stage, func(c changer) { c.do(fsm.EndRenewal{Key: "k"}) })
 	p.checkExample(*start, func(c changer) { c.review(c.holder("b1"), fsm.CodeOK, true, grants[1:]...) })
 }
@@ -131,6 +141,9 @@ func (p restoreProperty) checkRareHistories() {
 	}
 	check(newRenewing(p.T).stage, fsm.EndRenewal{Key: "k"}, standingOrder, theftOf("root", 0))
 	check(signedOff(p.T).stage, fsm.WithdrawSignOff{Name: "k"})
+
+	renewed := newRenewing(p.T)
+	p.check(p.record(renewed.stage, func() { renewed.run(120) }))
 
 	ca := newGenerations(p.T)
 	p.check(p.record(ca.stage, func() { ca.revoke("k", 1, fsm.CauseCACompromise) }))
