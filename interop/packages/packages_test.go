@@ -56,7 +56,7 @@ func TestAnRPMIsSignedWithAnApproval(t *testing.T) {
 		conclave key create release/app --algorithm rsa-3072
 		conclave pgp key release/app --user-id Example --out example.asc
 		conclave class create release --from standard --rotate-every 0 --approval use:1:releasers
-		conclave key set-class release/app release
+		conclave key set-class release/app release --reason "its public key is pinned"
 		conclave grant build sign,verify release
 		conclave grant @releasers verify release`)
 	build, olga := user(t, c, "build"), user(t, c, "olga")
