@@ -220,6 +220,40 @@ func TestNothingMovesToAnotherRootByItself(t *testing.T) {
 	}
 }
 
+// The last version under the old root is cut short, so its own renewal can be due almost as soon as it takes over. The notice is then
+// short, but the whole safety margin must remain for the move.
+func TestABlockedMoveIsKnownWhileTheSafetyMarginRemains(t *testing.T) {
+	const leafLife, margin, renewalCycle = 30 * aDay, 17 * aDay, 51 * aDay
+	shortestNotice := margin
+	for rootLife := 100 * aDay; rootLife <= 100*aDay+renewalCycle; rootLife += aDay {
+		s := newRenewing(t)
+		s.raiseTo(6)
+		s.certify("root", "root", rootLife)
+		s.certify("k", "root", 100*aDay)
+		s.must(standingOrder)
+		s.rotateByHand("root")
+		s.certify("root", "root", 5000*aDay)
+		for {
+			state := s.m.State()
+			if left := s.signing("k").NotAfter.Sub(s.clock); left < leafLife+margin {
+				t.Fatalf("root of %s: the CA expires in %s, and no blocked renewal is near", rootLife, left)
+			}
+			due, near := state.Schedule().NextRenewal(state.KeyRecord("k"), s.clock)
+			if _, err := state.Issuers().RenewalParent(state.KeyRecord("k"), s.clock); near && err != nil {
+				if !strings.Contains(err.Error(), "another root") {
+					t.Fatalf("root of %s: %v", rootLife, err)
+				}
+				shortestNotice = min(shortestNotice, due.Sub(s.clock))
+				break
+			}
+			s.run(1)
+		}
+	}
+	if shortestNotice < 0 || shortestNotice > 2*aDay {
+		t.Errorf("the shortest notice is %s", shortestNotice)
+	}
+}
+
 // publishingByHand has given version 2 of k a certificate with two days of publication.
 func publishingByHand(t *testing.T) renewing {
 	s := newGenerations(t)

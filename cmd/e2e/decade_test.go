@@ -214,9 +214,13 @@ func (d *decade) pass(span time.Duration) {
 				return err
 			}
 		}
-		due, err := observer.ListKeys(d.t.Context(), &vaultpb.ListKeysRequest{PageSize: 1, DueWithin: durationpb.New(time.Millisecond)})
+		due, err := observer.ListKeys(d.t.Context(), &vaultpb.ListKeysRequest{PageSize: 10, DueWithin: durationpb.New(time.Millisecond)})
 		for _, k := range due.GetItems() {
-			return fmt.Errorf("%s is due: %v", k.GetName(), k.GetSteps())
+			// A version that expires with its root can be due within one step of its start, before the officer has read any alert. If
+			// the alert then stays away, the CA's certificates are cut short, which fails the run.
+			if !d.mustMove(observer, k.GetName()) {
+				return fmt.Errorf("%s is due: %v", k.GetName(), k.GetSteps())
+			}
 		}
 		return err
 	})
