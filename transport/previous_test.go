@@ -16,8 +16,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/agent"
@@ -128,34 +126,5 @@ func TestACertificateWithoutTTLLasts90Days(t *testing.T) {
 	request.RequestId, request.Name, request.Signature = client.NewRequestID(), "eve", make([]byte, ed25519.SignatureSize)
 	if _, err := c.Client(nil).IssueCertificate(t.Context(), request); kind.Of(err) != kind.Denied {
 		t.Errorf("without the issuer's signature: %v", err)
-	}
-}
-
-func TestUsesHaveTheirEarlierFields(t *testing.T) {
-	c, admin := keysNamedForAlgorithms(t, "hmac-sha256")
-	_, err := admin.Mac(t.Context(), &vaultpb.MacRequest{Name: "hmac-sha256", Data: []byte("m")})
-	must(t, err)
-	var reply *vaultpb.ListUsesReply
-	for deadline := time.Now().Add(20 * time.Second); len(reply.GetItems()) == 0; {
-		if reply, err = admin.ListUses(t.Context(), &vaultpb.ListUsesRequest{Key: "hmac-sha256"}); err != nil || time.Now().After(deadline) {
-			t.Fatalf("the use is not listed: %v", err)
-		}
-	}
-	use := reply.GetItems()[0]
-	for _, want := range []struct {
-		in     proto.Message
-		name   protoreflect.Name
-		number protoreflect.FieldNumber // in f15aee9; 0 if another field has that number now
-		value  string
-	}{
-		{reply, "node", 1, "n1"}, {use, "name", 10, c.Admin.ID.Name()},
-		{use, "operation", 0, "mac"}, {use, "role", 0, "administrator"}, {use, "serial", 0, c.Admin.Serial},
-	} {
-		m := want.in.ProtoReflect()
-		if f := m.Descriptor().Fields().ByName(want.name); f == nil {
-			t.Errorf("there is no field %s", want.name)
-		} else if m.Get(f).String() != want.value || want.number != 0 && f.Number() != want.number {
-			t.Errorf("field %d, %s, is %q; want field %d with %q", f.Number(), want.name, m.Get(f), want.number, want.value)
-		}
 	}
 }

@@ -1,10 +1,8 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -28,8 +26,6 @@ func (s logServer) ListUses(ctx context.Context, r *vaultpb.ListUsesRequest) (*v
 		p, err := s.vault.Uses.List(ctx, c, f, r.GetPageToken(), int(r.GetPageSize()))
 		return &vaultpb.ListUsesReply{
 			Items: each(p.Uses, s.useToPB), Unanswered: each(p.Unanswered, unansweredToPB), NextPageToken: p.Next, Index: p.Index,
-			//lint:ignore SA1019 programs written against f15aee9 read it
-			Node: cmp.Or(r.GetNode(), s.node), //nolint:staticcheck // as above
 		}, err
 	})
 }
@@ -91,7 +87,6 @@ func UseToPB(e uses.Use, keyName func(id string) fsm.KeyName) *vaultpb.Use {
 	case usage.KindRead:
 		kind, key, id = "read", e.KeyID, ""
 	}
-	principal := fsm.Actor(e.Principal)
 	var since *timestamppb.Timestamp
 	if !e.Since.IsZero() {
 		since = timestamppb.New(e.Since)
@@ -101,9 +96,5 @@ func UseToPB(e uses.Use, keyName func(id string) fsm.KeyName) *vaultpb.Use {
 		Sequence: e.Sequence, Time: timestamppb.New(e.Time), Boot: e.Boot, Index: e.Index, Key: key, KeyId: id,
 		Version: e.Version, Action: e.Action, Principal: e.Principal, Credential: e.Credential, Factors: e.Factors, Door: e.Door, Address: e.Address,
 		RequestId: e.RequestID, Reason: e.Reason, Bytes: e.Bytes, Outcome: e.Outcome.String(), Withholds: e.Of, Missing: e.Missing,
-		//lint:ignore SA1019 programs written against f15aee9 read these
-		Operation: strings.TrimPrefix(e.Action, "key."), Serial: e.Credential, //nolint:staticcheck // as above
-		//lint:ignore SA1019 likewise
-		Role: string(principal.Role()), Name: principal.Name(), //nolint:staticcheck // as above
 	}
 }

@@ -58,7 +58,7 @@ func (c *Client) ListDependants(ctx context.Context, in *vaultpb.ListDependantsR
 }
 
 // SignOff states that nobody needs the versions of a key below a given one, which makes them finished. It skips those that were seen
-// to be needed. It needs feature level 5, and the right sign-off or the right and approvals to destroy the key.
+// to be needed. It needs the right sign-off, or the right and approvals to destroy the key.
 func (c *Client) SignOff(ctx context.Context, in *vaultpb.SignOffRequest, opts ...grpc.CallOption) (*vaultpb.SignOffReply, error) {
 	return invoke[vaultpb.SignOffReply](ctx, c, vaultpb.Keys_SignOff_FullMethodName, in, opts)
 }

@@ -52,7 +52,7 @@ const (
 	KeyAction_KEY_ACTION_DESTROY        KeyAction = 6
 	KeyAction_KEY_ACTION_CANCEL_DESTROY KeyAction = 7
 	KeyAction_KEY_ACTION_ACTIVATE       KeyAction = 8
-	KeyAction_KEY_ACTION_REOPEN         KeyAction = 9 // decrypt again after a recipient period that the class no longer has; it needs feature level 5
+	KeyAction_KEY_ACTION_REOPEN         KeyAction = 9 // decrypt again after a recipient period that the class no longer has
 )
 
 // Enum value maps for KeyAction.
@@ -118,7 +118,7 @@ const (
 	NodeAction_NODE_ACTION_UNDRAIN     NodeAction = 2 // the node uses keys again
 	NodeAction_NODE_ACTION_REMOVE      NodeAction = 3 // the node is drained, and has left the cluster when the call returns
 	// Like remove, but refused if no majority of the remaining voters responds, because the quorum would then depend on the node that is
-	// leaving. A node of release 0.6 or earlier rejects this action as invalid.
+	// leaving.
 	NodeAction_NODE_ACTION_REMOVE_IF_SAFE NodeAction = 4
 )
 
@@ -798,7 +798,7 @@ type ExportKeyReply struct {
 	Wrapped         []byte                 `protobuf:"bytes,6,opt,name=wrapped,proto3" json:"wrapped,omitempty"`                                        // the raw secret or PKCS#8 DER, wrapped in that form
 	Node            string                 `protobuf:"bytes,7,opt,name=node,proto3" json:"node,omitempty"`                                              // the node whose HSM wrapped the material
 	Index           uint64                 `protobuf:"varint,8,opt,name=index,proto3" json:"index,omitempty"`                                           // log index of a state that includes the export
-	Cloud           string                 `protobuf:"bytes,9,opt,name=cloud,proto3" json:"cloud,omitempty"`                                            // as recorded; a node of release 0.3 or earlier ignores it and the destination
+	Cloud           string                 `protobuf:"bytes,9,opt,name=cloud,proto3" json:"cloud,omitempty"`                                            // as recorded
 	Destination     string                 `protobuf:"bytes,10,opt,name=destination,proto3" json:"destination,omitempty"`
 	Warnings        []string               `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"` // why the recipient may be unable to read the material
 	unknownFields   protoimpl.UnknownFields
@@ -993,7 +993,7 @@ type GetKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Twins bool                   `protobuf:"varint,2,opt,name=twins,proto3" json:"twins,omitempty"` // fills in KeyReply.same_private_key; for a compromised key, this scans all keys
-	// Return only the key's id, name, algorithm, kind, labels, derived and convergent, which costs less. Nodes before release 1.0 ignore it.
+	// Return only the key's id, name, algorithm, kind, labels, derived and convergent, which costs less.
 	Brief         bool `protobuf:"varint,3,opt,name=brief,proto3" json:"brief,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1068,8 +1068,8 @@ type ListKeysRequest struct {
 	// name. A leading "-" reverses the order. Each page then costs a scan of all keys with the prefix, and a key whose value changes between
 	// two pages may be skipped or repeated. Empty: by name, without that scan.
 	OrderBy       string   `protobuf:"bytes,18,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
-	Kinds         []string `protobuf:"bytes,19,rep,name=kinds,proto3" json:"kinds,omitempty"` // any of these, see Key; a node of release 0.3 or earlier ignores this
-	Owner         string   `protobuf:"bytes,40,opt,name=owner,proto3" json:"owner,omitempty"` // as in grants: bob, administrator/ada; a node of release 0.3 or earlier ignores this
+	Kinds         []string `protobuf:"bytes,19,rep,name=kinds,proto3" json:"kinds,omitempty"` // any of these, see Key
+	Owner         string   `protobuf:"bytes,40,opt,name=owner,proto3" json:"owner,omitempty"` // as in grants: bob, administrator/ada
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1193,7 +1193,7 @@ type ListKeysReply struct {
 	Items         []*Key                 `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"` // empty on the last page
 	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
-	// With order_by: the number of matching keys on all pages. Absent if the node runs an earlier release, which ignores order_by.
+	// With order_by: the number of matching keys on all pages.
 	Total         *uint64 `protobuf:"varint,4,opt,name=total,proto3,oneof" json:"total,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3543,15 +3543,14 @@ type ChangeKeyRequest struct {
 	OccurredAt *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=occurred_at,json=occurredAt,proto3" json:"occurred_at,omitempty"` // compromise: when it is believed to have happened
 	After      *durationpb.Duration   `protobuf:"bytes,7,opt,name=after,proto3" json:"after,omitempty"`                             // destroy: how long it stays scheduled; absent: the class minimum
 	// Compromise: every verification with these versions fails from now on, through every protocol. It also applies to versions that were
-	// reported earlier, cannot be undone, and needs feature level 3.
+	// reported earlier, and cannot be undone.
 	RefuseSignatures bool `protobuf:"varint,8,opt,name=refuse_signatures,json=refuseSignatures,proto3" json:"refuse_signatures,omitempty"`
-	// Destroy: go ahead although the class protects a version that is in use, and let no caller hold the destruction. It needs a reason,
-	// and feature level 4.
+	// Destroy: go ahead although the class protects a version that is in use, and let no caller hold the destruction. It needs a reason.
 	OverrideInUse bool `protobuf:"varint,20,opt,name=override_in_use,json=overrideInUse,proto3" json:"override_in_use,omitempty"`
-	// Deactivate and destroy: refuse unless the version is finished, and hold the destruction if it ceases to be. It needs feature level 5.
+	// Deactivate and destroy: refuse unless the version is finished, and hold the destruction if it ceases to be.
 	IfFinished bool `protobuf:"varint,21,opt,name=if_finished,json=ifFinished,proto3" json:"if_finished,omitempty"`
 	// Deactivate and destroy: refuse if the version is kept, and hold the destruction if a caller with the right asks for the version.
-	// A job that chooses versions should set it. It has no effect below feature level 6.
+	// A job that chooses versions should set it.
 	UnlessKept    bool `protobuf:"varint,22,opt,name=unless_kept,json=unlessKept,proto3" json:"unless_kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3671,7 +3670,7 @@ type SignOffRequest struct {
 	Below     uint32                 `protobuf:"varint,3,opt,name=below,proto3" json:"below,omitempty"` // the version to which the data has moved; at most the primary one
 	Reason    string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	DryRun    bool                   `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// In place of below: sign off this one version, even if a range skips it. It needs feature level 6, and the right and the approvals
+	// In place of below: sign off this one version, even if a range skips it. It needs the right and the approvals
 	// to destroy the key.
 	Version       uint32 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3760,8 +3759,7 @@ type SignOffReply struct {
 	CallersIncomplete bool                   `protobuf:"varint,6,opt,name=callers_incomplete,json=callersIncomplete,proto3" json:"callers_incomplete,omitempty"` // the record has gaps, so there may be more
 	Needs             []*Approval            `protobuf:"bytes,7,rep,name=needs,proto3" json:"needs,omitempty"`                                                   // of a dry run
 	Skipped           []*SkippedVersion      `protobuf:"bytes,8,rep,name=skipped,proto3" json:"skipped,omitempty"`                                               // versions of the range that the statement does not cover, because they may be needed
-	// The statement covers no version after the last one in skipped. That version is held and not kept, or the feature level is below 6
-	// and the caller relies on the right sign-off.
+	// The statement covers no version after the last one in skipped. That version is held and not kept.
 	Stopped       bool               `protobuf:"varint,9,opt,name=stopped,proto3" json:"stopped,omitempty"`
 	Destructions  []*AutoDestruction `protobuf:"bytes,10,rep,name=destructions,proto3" json:"destructions,omitempty"` // of the covered versions, if their class has auto_destroy
 	unknownFields protoimpl.UnknownFields
@@ -4061,7 +4059,7 @@ type VersionFinish struct {
 	WithdrawnAt  *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=withdrawn_at,json=withdrawnAt,proto3" json:"withdrawn_at,omitempty"`
 	WithdrawnFor string                 `protobuf:"bytes,7,opt,name=withdrawn_for,json=withdrawnFor,proto3" json:"withdrawn_for,omitempty"` // command, used, asked, primary, restored, cancelled, held, searched or written
 	// Why the version is kept, so that only a sign-off by version finishes it: command, cancelled, held, used, asked, or read (after its
-	// data lifetime). Empty: it is not kept, as is always so below feature level 6.
+	// data lifetime). Empty: it is not kept.
 	KeptFor       string                 `protobuf:"bytes,8,opt,name=kept_for,json=keptFor,proto3" json:"kept_for,omitempty"`
 	KeptAt        *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=kept_at,json=keptAt,proto3" json:"kept_at,omitempty"`
 	Undecided     bool                   `protobuf:"varint,10,opt,name=undecided,proto3" json:"undecided,omitempty"` // a call has made it kept, and no person has signed it off or confirmed that it stays
@@ -4590,10 +4588,10 @@ type VersionDependants struct {
 	NeedsOverride bool     `protobuf:"varint,16,opt,name=needs_override,json=needsOverride,proto3" json:"needs_override,omitempty"` // its class protects it as in use, so only an override destroys it
 	// Only for the version in use: callers who signed, encrypted or issued only with earlier ones, and get this one unless they name another.
 	EarlierCallers []*VersionCaller       `protobuf:"bytes,30,rep,name=earlier_callers,json=earlierCallers,proto3" json:"earlier_callers,omitempty"`
-	Remainder      *VersionRemainder      `protobuf:"bytes,31,opt,name=remainder,proto3" json:"remainder,omitempty"`                          // nodes before release 0.6 leave it out
+	Remainder      *VersionRemainder      `protobuf:"bytes,31,opt,name=remainder,proto3" json:"remainder,omitempty"`
 	Finish         *VersionFinish         `protobuf:"bytes,32,opt,name=finish,proto3" json:"finish,omitempty"`                                // absent: nothing was stated, so data may need the version
 	LateWriteAt    *timestamppb.Timestamp `protobuf:"bytes,33,opt,name=late_write_at,json=lateWriteAt,proto3" json:"late_write_at,omitempty"` // its last write after its replacement, which outlasts the node that served it
-	// A write after its first replacement that no rewrap has followed, so that a sign-off by range skips it. It needs feature level 6.
+	// A write after its first replacement that no rewrap has followed, so that a sign-off by range skips it.
 	UnmovedWriteAt *timestamppb.Timestamp `protobuf:"bytes,34,opt,name=unmoved_write_at,json=unmovedWriteAt,proto3" json:"unmoved_write_at,omitempty"`
 	Fate           *VersionFate           `protobuf:"bytes,35,opt,name=fate,proto3" json:"fate,omitempty"` // as in KeyVersion
 	unknownFields  protoimpl.UnknownFields
@@ -5467,7 +5465,7 @@ type Key struct {
 	Wallet         string                 `protobuf:"bytes,70,opt,name=wallet,proto3" json:"wallet,omitempty"`                                         // its chain: the key signs only through the service Wallets; empty: it is not a wallet
 	TangNetworks   []string               `protobuf:"bytes,90,rep,name=tang_networks,json=tangNetworks,proto3" json:"tang_networks,omitempty"`         // see CreateKeyRequest
 	// What the key is, which decides what it can be used for: ordinary, public, derived, convergent, x509-ca, ssh-ca, jwt-issuer, wallet,
-	// kmip-object, tang or tang-signer. Later releases may add kinds. Empty: the key is destroyed, or the node runs release 0.3 or earlier.
+	// kmip-object, tang or tang-signer. Later releases may add kinds. Empty: the key is destroyed.
 	Kind            string            `protobuf:"bytes,91,opt,name=kind,proto3" json:"kind,omitempty"`
 	Decoy           bool              `protobuf:"varint,95,opt,name=decoy,proto3" json:"decoy,omitempty"`                                            // touching the key raises an alert; set only by GetKey, ListKeys and UpdateKey, for callers with key.alerts
 	Copies          []*KeyCopy        `protobuf:"bytes,120,rep,name=copies,proto3" json:"copies,omitempty"`                                          // the latest 256; the lifecycle log has all exports, also those from before this field existed
@@ -5947,7 +5945,7 @@ type KeyVersion struct {
 	DeactivatedByCommand bool           `protobuf:"varint,82,opt,name=deactivated_by_command,json=deactivatedByCommand,proto3" json:"deactivated_by_command,omitempty"` // and not by a date; false if that happened below feature level 4
 	Finish               *VersionFinish `protobuf:"bytes,83,opt,name=finish,proto3" json:"finish,omitempty"`                                                            // absent: nothing was stated, so data may need the version
 	AgreementStopped     bool           `protobuf:"varint,84,opt,name=agreement_stopped,json=agreementStopped,proto3" json:"agreement_stopped,omitempty"`               // an ECDH version was deactivated below feature level 6, and needs a reopening to agree again
-	Fate                 *VersionFate   `protobuf:"bytes,85,opt,name=fate,proto3" json:"fate,omitempty"`                                                                // absent: its destruction has begun, or the node runs a release before 1.0
+	Fate                 *VersionFate   `protobuf:"bytes,85,opt,name=fate,proto3" json:"fate,omitempty"`                                                                // absent: its destruction has begun
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -6527,7 +6525,7 @@ type ReleaseKeysRequest struct {
 	Label         string                 `protobuf:"bytes,4,opt,name=label,proto3" json:"label,omitempty"` // name=value
 	All           bool                   `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`
 	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	Limits        bool                   `protobuf:"varint,7,opt,name=limits,proto3" json:"limits,omitempty"` // release the keys' usage limits instead of the keys: see KeyBudget.held. It needs feature level 3
+	Limits        bool                   `protobuf:"varint,7,opt,name=limits,proto3" json:"limits,omitempty"` // release the keys' usage limits instead of the keys: see KeyBudget.held
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6842,14 +6840,14 @@ type Class struct {
 	// Identities that may decrypt without a quorum, written as in grants; groups are not allowed.
 	DecryptWithoutQuorumFor []string             `protobuf:"bytes,24,rep,name=decrypt_without_quorum_for,json=decryptWithoutQuorumFor,proto3" json:"decrypt_without_quorum_for,omitempty"`
 	CertificateLife         *durationpb.Duration `protobuf:"bytes,25,opt,name=certificate_life,json=certificateLife,proto3" json:"certificate_life,omitempty"` // maximum lifetime of what its keys issue, except CA certificates; 0: 397 days
-	// A version that was used within this time, or is handed out, is destroyed only with an override; 0: off. It needs feature level 4.
+	// A version that was used within this time, or is handed out, is destroyed only with an override; 0: off.
 	ProtectInUse *durationpb.Duration `protobuf:"bytes,26,opt,name=protect_in_use,json=protectInUse,proto3" json:"protect_in_use,omitempty"`
-	// A version is finished this long after its replacement or its last write, whichever is later; 0: never. It needs feature level 5.
+	// A version is finished this long after its replacement or its last write, whichever is later; 0: never.
 	DataLifetime *durationpb.Duration `protobuf:"bytes,27,opt,name=data_lifetime,json=dataLifetime,proto3" json:"data_lifetime,omitempty"`
 	// Signing keys, JWT issuers and SSH CAs rotate by rotate_every, and each public key appears this long before it signs; 0: they do not
-	// rotate. It needs feature level 5.
+	// rotate.
 	PublishBefore *durationpb.Duration `protobuf:"bytes,28,opt,name=publish_before,json=publishBefore,proto3" json:"publish_before,omitempty"`
-	// A version that has been finished for this long is scheduled for destruction; 0: never. It needs protect_in_use and feature level 5.
+	// A version that has been finished for this long is scheduled for destruction; 0: never. It needs protect_in_use.
 	AutoDestroy   *durationpb.Duration `protobuf:"bytes,29,opt,name=auto_destroy,json=autoDestroy,proto3" json:"auto_destroy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8889,7 +8887,7 @@ type VerifyRequest struct {
 	Signature []byte                 `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
 	Version   uint32                 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"` // 0: every version whose state allows it, newest first
 	// Fails with KEY_STATE where the reply would be valid with a warning, for example because the version is suspended or compromised.
-	// Set it whenever a program acts on the answer. A node of release 0.3 or earlier ignores it over gRPC.
+	// Set it whenever a program acts on the answer.
 	Strict        bool `protobuf:"varint,7,opt,name=strict,proto3" json:"strict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10171,7 +10169,7 @@ type AgreeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Peer          []byte                 `protobuf:"bytes,2,opt,name=peer,proto3" json:"peer,omitempty"`        // DER SubjectPublicKeyInfo on the key's own curve
-	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // an active version or, from feature level 6, a deactivated one; 0: the primary one
+	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // an active or a deactivated version; 0: the primary one
 	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`    // see DecryptRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10618,12 +10616,12 @@ func (x *DecapsulateReply) GetIndex() uint64 {
 
 type StatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Leave out the nodes' digests, whose cost grows with the catalog. Nodes before release 0.5 ignore it.
+	// Leave out the nodes' digests, whose cost grows with the catalog.
 	SkipDigests bool `protobuf:"varint,1,opt,name=skip_digests,json=skipDigests,proto3" json:"skip_digests,omitempty"`
-	// Have each node check its machine and settings. It is ignored for callers other than administrators, and by nodes before release 0.6.
+	// Have each node check its machine and settings. It is ignored for callers other than administrators.
 	CheckHosts bool `protobuf:"varint,2,opt,name=check_hosts,json=checkHosts,proto3" json:"check_hosts,omitempty"`
 	// Begin a comparison of the nodes' states, unless one is running. The reply does not wait for it: see comparing_since. It is ignored
-	// for callers other than administrators, and by nodes before release 1.0.
+	// for callers other than administrators.
 	CompareReplicas bool `protobuf:"varint,3,opt,name=compare_replicas,json=compareReplicas,proto3" json:"compare_replicas,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -10879,13 +10877,16 @@ type StatusReply struct {
 	HeldSince           *timestamppb.Timestamp `protobuf:"bytes,28,opt,name=held_since,json=heldSince,proto3" json:"held_since,omitempty"`                               // keys older than this are unusable until they are released; absent: no key is held
 	NeededDatacenters   []string               `protobuf:"bytes,29,rep,name=needed_datacenters,json=neededDatacenters,proto3" json:"needed_datacenters,omitempty"`       // datacenters whose loss would now leave too few voters for a quorum
 	// The datacenter that has all unsealed nodes, so that losing it stops all key use; empty: they are in several, or there are none.
-	UnsealedDatacenter string               `protobuf:"bytes,30,opt,name=unsealed_datacenter,json=unsealedDatacenter,proto3" json:"unsealed_datacenter,omitempty"`
-	Rotation           *Rotation            `protobuf:"bytes,31,opt,name=rotation,proto3" json:"rotation,omitempty"`                                   // the latest master key rotation; absent: there was none
-	DrillsOverdue      []*CustodianDrill    `protobuf:"bytes,32,rep,name=drills_overdue,json=drillsOverdue,proto3" json:"drills_overdue,omitempty"`    // for administrators, auditors and custodians
-	MasterExposure     string               `protobuf:"bytes,33,opt,name=master_exposure,json=masterExposure,proto3" json:"master_exposure,omitempty"` // for the same roles: who has the master key but should not; empty: no known exposure
-	MayDecrypt         []*Grace             `protobuf:"bytes,34,rep,name=may_decrypt,json=mayDecrypt,proto3" json:"may_decrypt,omitempty"`             // nodes, including removed ones, that may still decrypt because they have not received a restriction
-	Alerts             []*Alert             `protobuf:"bytes,70,rep,name=alerts,proto3" json:"alerts,omitempty"`                                       // active alerts that the caller may see, critical ones first
-	LeaseLength        *durationpb.Duration `protobuf:"bytes,80,opt,name=lease_length,json=leaseLength,proto3" json:"lease_length,omitempty"`          // of the serving lease, the shortest that a node reports; absent if none does
+	UnsealedDatacenter string            `protobuf:"bytes,30,opt,name=unsealed_datacenter,json=unsealedDatacenter,proto3" json:"unsealed_datacenter,omitempty"`
+	Rotation           *Rotation         `protobuf:"bytes,31,opt,name=rotation,proto3" json:"rotation,omitempty"`                                   // the latest master key rotation; absent: there was none
+	DrillsOverdue      []*CustodianDrill `protobuf:"bytes,32,rep,name=drills_overdue,json=drillsOverdue,proto3" json:"drills_overdue,omitempty"`    // for administrators, auditors and custodians
+	MasterExposure     string            `protobuf:"bytes,33,opt,name=master_exposure,json=masterExposure,proto3" json:"master_exposure,omitempty"` // for the same roles: who has the master key but should not; empty: no known exposure
+	MayDecrypt         []*Grace          `protobuf:"bytes,34,rep,name=may_decrypt,json=mayDecrypt,proto3" json:"may_decrypt,omitempty"`             // nodes, including removed ones, that may still decrypt because they have not received a restriction
+	Alerts             []*Alert          `protobuf:"bytes,70,rep,name=alerts,proto3" json:"alerts,omitempty"`                                       // active alerts that the caller may see, critical ones first; notices are not among them
+	// Active notices that the caller may see. A notice reports what routine operation causes, or what is not urgent, so a monitor should
+	// not fail because of one.
+	Notices     []*Alert             `protobuf:"bytes,71,rep,name=notices,proto3" json:"notices,omitempty"`
+	LeaseLength *durationpb.Duration `protobuf:"bytes,80,opt,name=lease_length,json=leaseLength,proto3" json:"lease_length,omitempty"` // of the serving lease, the shortest that a node reports; absent if none does
 	// How long a restriction, such as a revocation, waits for a node that is lost. If the leader is lost, an election comes first.
 	RevocationWait *durationpb.Duration `protobuf:"bytes,81,opt,name=revocation_wait,json=revocationWait,proto3" json:"revocation_wait,omitempty"`
 	// The same for restrictions on keys of class low, and for those on more than one key; absent if there is no such key.
@@ -11108,6 +11109,13 @@ func (x *StatusReply) GetMayDecrypt() []*Grace {
 func (x *StatusReply) GetAlerts() []*Alert {
 	if x != nil {
 		return x.Alerts
+	}
+	return nil
+}
+
+func (x *StatusReply) GetNotices() []*Alert {
+	if x != nil {
+		return x.Notices
 	}
 	return nil
 }
@@ -11481,7 +11489,7 @@ func (x *CalendarEntry) GetDetail() string {
 type Alert struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`         // such as node-alone; the manual's page on alerts lists them
-	Severity      string                 `protobuf:"bytes,2,opt,name=severity,proto3" json:"severity,omitempty"` // critical, warning or notice; only a call with the metadata conclave-notices gets notices
+	Severity      string                 `protobuf:"bytes,2,opt,name=severity,proto3" json:"severity,omitempty"` // critical, warning or notice
 	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`         // the affected node; empty: the whole cluster
 	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`       // when it was raised; absent: not known
 	What          string                 `protobuf:"bytes,5,opt,name=what,proto3" json:"what,omitempty"`         // what is wrong
@@ -11580,19 +11588,18 @@ func (x *Alert) GetEvent() *AlertEvent {
 
 // AlertEvent is one identity's misuse of one key. It stays until it is acknowledged, and is shown only to callers with key.alerts.
 type AlertEvent struct {
-	state      protoimpl.MessageState `protogen:"open.v1"`
-	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Actor      string                 `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`           // empty: the caller had no valid credential, or the event stands for many identities
-	Key        string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`               // empty: no existing key was named, or the event stands for many keys
-	Version    uint32                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`      // 0: the event is not about one version
-	Action     string                 `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`         // of the latest attempt, like credential and address
-	Credential string                 `protobuf:"bytes,6,opt,name=credential,proto3" json:"credential,omitempty"` // the certificate's serial number, or the token's id
-	Address    string                 `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
-	Count      uint64                 `protobuf:"varint,8,opt,name=count,proto3" json:"count,omitempty"` // attempts; it can be a minute behind
-	LastAt     *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_at,json=lastAt,proto3" json:"last_at,omitempty"`
-	// Nodes of release 0.4 report the following only as part of Alert.what.
-	Cause         string `protobuf:"bytes,10,opt,name=cause,proto3" json:"cause,omitempty"`    // human-readable: how the latest attempt was answered, or which limit is spent
-	Folded        bool   `protobuf:"varint,11,opt,name=folded,proto3" json:"folded,omitempty"` // the event counts attempts that got no event of their own
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Actor         string                 `protobuf:"bytes,2,opt,name=actor,proto3" json:"actor,omitempty"`           // empty: the caller had no valid credential, or the event stands for many identities
+	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`               // empty: no existing key was named, or the event stands for many keys
+	Version       uint32                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`      // 0: the event is not about one version
+	Action        string                 `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`         // of the latest attempt, like credential and address
+	Credential    string                 `protobuf:"bytes,6,opt,name=credential,proto3" json:"credential,omitempty"` // the certificate's serial number, or the token's id
+	Address       string                 `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
+	Count         uint64                 `protobuf:"varint,8,opt,name=count,proto3" json:"count,omitempty"` // attempts; it can be a minute behind
+	LastAt        *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_at,json=lastAt,proto3" json:"last_at,omitempty"`
+	Cause         string                 `protobuf:"bytes,10,opt,name=cause,proto3" json:"cause,omitempty"`    // human-readable: how the latest attempt was answered, or which limit is spent
+	Folded        bool                   `protobuf:"varint,11,opt,name=folded,proto3" json:"folded,omitempty"` // the event counts attempts that got no event of their own
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11791,7 +11798,7 @@ type NodeStatus struct {
 	RestartedAt     *timestamppb.Timestamp `protobuf:"bytes,72,opt,name=restarted_at,json=restartedAt,proto3" json:"restarted_at,omitempty"`             // when it last retrieved its restart key; absent: never
 	RotationTrouble string                 `protobuf:"bytes,73,opt,name=rotation_trouble,json=rotationTrouble,proto3" json:"rotation_trouble,omitempty"` // human-readable: why it cannot complete its part of a master key rotation
 	TangAddr        string                 `protobuf:"bytes,90,opt,name=tang_addr,json=tangAddr,proto3" json:"tang_addr,omitempty"`                      // address at which it serves Tang over plain HTTP; empty: it does not
-	// Unreachable nodes, and those of release 0.3 or older, report none of the following.
+	// Unreachable nodes report none of the following.
 	Seal        string      `protobuf:"bytes,100,opt,name=seal,proto3" json:"seal,omitempty"`                                   // its seal setting: peers, ceremony or persistent; empty for a witness
 	Network     string      `protobuf:"bytes,101,opt,name=network,proto3" json:"network,omitempty"`                             // its network setting: lan or wan; empty if it chooses its timers from the round trips
 	AcrossSites bool        `protobuf:"varint,102,opt,name=across_sites,json=acrossSites,proto3" json:"across_sites,omitempty"` // it uses the timers for a cluster across sites now
@@ -12453,9 +12460,12 @@ func (x *RaiseFeatureLevelRequest) GetLevel() uint32 {
 }
 
 type RaiseFeatureLevelReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	FeatureLevel  uint32                 `protobuf:"varint,1,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // current feature level
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	FeatureLevel uint32                 `protobuf:"varint,1,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // current feature level
+	Index        uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	// The destructions that were ordered below feature level 6. No caller could hold them there, so their waiting period starts again with
+	// the raise.
+	Postponed     []*PostponedDestruction `protobuf:"bytes,3,rep,name=postponed,proto3" json:"postponed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12504,6 +12514,74 @@ func (x *RaiseFeatureLevelReply) GetIndex() uint64 {
 	return 0
 }
 
+func (x *RaiseFeatureLevelReply) GetPostponed() []*PostponedDestruction {
+	if x != nil {
+		return x.Postponed
+	}
+	return nil
+}
+
+// PostponedDestruction is a key version whose destruction waits longer than its stored date says.
+type PostponedDestruction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of the key
+	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	DestroyAt     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=destroy_at,json=destroyAt,proto3" json:"destroy_at,omitempty"` // the earliest time at which the version is destroyed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PostponedDestruction) Reset() {
+	*x = PostponedDestruction{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PostponedDestruction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PostponedDestruction) ProtoMessage() {}
+
+func (x *PostponedDestruction) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PostponedDestruction.ProtoReflect.Descriptor instead.
+func (*PostponedDestruction) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{137}
+}
+
+func (x *PostponedDestruction) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *PostponedDestruction) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *PostponedDestruction) GetDestroyAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DestroyAt
+	}
+	return nil
+}
+
 type ConfirmClockRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -12515,7 +12593,7 @@ type ConfirmClockRequest struct {
 
 func (x *ConfirmClockRequest) Reset() {
 	*x = ConfirmClockRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12527,7 +12605,7 @@ func (x *ConfirmClockRequest) String() string {
 func (*ConfirmClockRequest) ProtoMessage() {}
 
 func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[137]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12540,7 +12618,7 @@ func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmClockRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{137}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ConfirmClockRequest) GetRequestId() string {
@@ -12574,7 +12652,7 @@ type ConfirmClockReply struct {
 
 func (x *ConfirmClockReply) Reset() {
 	*x = ConfirmClockReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12586,7 +12664,7 @@ func (x *ConfirmClockReply) String() string {
 func (*ConfirmClockReply) ProtoMessage() {}
 
 func (x *ConfirmClockReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[138]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12599,7 +12677,7 @@ func (x *ConfirmClockReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockReply.ProtoReflect.Descriptor instead.
 func (*ConfirmClockReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{138}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *ConfirmClockReply) GetTime() *timestamppb.Timestamp {
@@ -12624,7 +12702,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12636,7 +12714,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[139]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12649,7 +12727,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{139}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{140}
 }
 
 type ListNodesReply struct {
@@ -12663,7 +12741,7 @@ type ListNodesReply struct {
 
 func (x *ListNodesReply) Reset() {
 	*x = ListNodesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12675,7 +12753,7 @@ func (x *ListNodesReply) String() string {
 func (*ListNodesReply) ProtoMessage() {}
 
 func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[140]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12688,7 +12766,7 @@ func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesReply.ProtoReflect.Descriptor instead.
 func (*ListNodesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{140}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ListNodesReply) GetItems() []*Node {
@@ -12738,7 +12816,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12750,7 +12828,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[141]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12763,7 +12841,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{141}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *Node) GetId() string {
@@ -12907,7 +12985,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12919,7 +12997,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[142]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12932,7 +13010,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{142}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *Capability) GetAlgorithm() string {
@@ -12974,7 +13052,7 @@ type Lack struct {
 
 func (x *Lack) Reset() {
 	*x = Lack{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12986,7 +13064,7 @@ func (x *Lack) String() string {
 func (*Lack) ProtoMessage() {}
 
 func (x *Lack) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[143]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12999,7 +13077,7 @@ func (x *Lack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lack.ProtoReflect.Descriptor instead.
 func (*Lack) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{143}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *Lack) GetAlgorithm() string {
@@ -13028,7 +13106,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13040,7 +13118,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[144]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13053,7 +13131,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{144}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *CreateJoinTokenRequest) GetRequestId() string {
@@ -13096,7 +13174,7 @@ type CreateJoinTokenReply struct {
 
 func (x *CreateJoinTokenReply) Reset() {
 	*x = CreateJoinTokenReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13108,7 +13186,7 @@ func (x *CreateJoinTokenReply) String() string {
 func (*CreateJoinTokenReply) ProtoMessage() {}
 
 func (x *CreateJoinTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[145]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13121,7 +13199,7 @@ func (x *CreateJoinTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenReply.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{145}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *CreateJoinTokenReply) GetToken() string {
@@ -13171,7 +13249,7 @@ type IssueCertificateRequest struct {
 	// because names are never reassigned.
 	Returning bool `protobuf:"varint,8,opt,name=returning,proto3" json:"returning,omitempty"`
 	// Has the cluster's CA sign a user's certificate, for products that verify their own. This needs an unsealed node. The key may then be
-	// RSA, and from feature level 3 the ttl may be up to 3650 days. Nodes still accept the certificate only for its recorded key.
+	// RSA, and the ttl may be up to 3650 days. Nodes still accept the certificate only for its recorded key.
 	Chained       bool `protobuf:"varint,9,opt,name=chained,proto3" json:"chained,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -13179,7 +13257,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13191,7 +13269,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[146]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13204,7 +13282,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{146}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *IssueCertificateRequest) GetRequestId() string {
@@ -13282,7 +13360,7 @@ type IssueCertificateReply struct {
 
 func (x *IssueCertificateReply) Reset() {
 	*x = IssueCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13294,7 +13372,7 @@ func (x *IssueCertificateReply) String() string {
 func (*IssueCertificateReply) ProtoMessage() {}
 
 func (x *IssueCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[147]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13307,7 +13385,7 @@ func (x *IssueCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateReply.ProtoReflect.Descriptor instead.
 func (*IssueCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{147}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *IssueCertificateReply) GetCertificate() []byte {
@@ -13346,7 +13424,7 @@ type GetAuthorityRequest struct {
 
 func (x *GetAuthorityRequest) Reset() {
 	*x = GetAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13358,7 +13436,7 @@ func (x *GetAuthorityRequest) String() string {
 func (*GetAuthorityRequest) ProtoMessage() {}
 
 func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[148]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13371,7 +13449,7 @@ func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*GetAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{148}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{149}
 }
 
 type ReplaceAuthorityRequest struct {
@@ -13384,7 +13462,7 @@ type ReplaceAuthorityRequest struct {
 
 func (x *ReplaceAuthorityRequest) Reset() {
 	*x = ReplaceAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13396,7 +13474,7 @@ func (x *ReplaceAuthorityRequest) String() string {
 func (*ReplaceAuthorityRequest) ProtoMessage() {}
 
 func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[149]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13409,7 +13487,7 @@ func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{149}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *ReplaceAuthorityRequest) GetRequestId() string {
@@ -13441,7 +13519,7 @@ type AuthorityReply struct {
 
 func (x *AuthorityReply) Reset() {
 	*x = AuthorityReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13453,7 +13531,7 @@ func (x *AuthorityReply) String() string {
 func (*AuthorityReply) ProtoMessage() {}
 
 func (x *AuthorityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[150]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13466,7 +13544,7 @@ func (x *AuthorityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityReply.ProtoReflect.Descriptor instead.
 func (*AuthorityReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{150}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *AuthorityReply) GetCertificate() []byte {
@@ -13532,7 +13610,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13544,7 +13622,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[151]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13557,7 +13635,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{151}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *RevokeCertificateRequest) GetRequestId() string {
@@ -13612,7 +13690,7 @@ type ListCertificatesRequest struct {
 
 func (x *ListCertificatesRequest) Reset() {
 	*x = ListCertificatesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13624,7 +13702,7 @@ func (x *ListCertificatesRequest) String() string {
 func (*ListCertificatesRequest) ProtoMessage() {}
 
 func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[152]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13637,7 +13715,7 @@ func (x *ListCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*ListCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{152}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ListCertificatesRequest) GetPageSize() int32 {
@@ -13665,7 +13743,7 @@ type ListCertificatesReply struct {
 
 func (x *ListCertificatesReply) Reset() {
 	*x = ListCertificatesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13677,7 +13755,7 @@ func (x *ListCertificatesReply) String() string {
 func (*ListCertificatesReply) ProtoMessage() {}
 
 func (x *ListCertificatesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[153]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13690,7 +13768,7 @@ func (x *ListCertificatesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCertificatesReply.ProtoReflect.Descriptor instead.
 func (*ListCertificatesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{153}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *ListCertificatesReply) GetItems() []*Certificate {
@@ -13738,7 +13816,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13750,7 +13828,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[154]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13763,7 +13841,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{154}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *CreateTokenRequest) GetRequestId() string {
@@ -13867,7 +13945,7 @@ type RenewTokenRequest struct {
 
 func (x *RenewTokenRequest) Reset() {
 	*x = RenewTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13879,7 +13957,7 @@ func (x *RenewTokenRequest) String() string {
 func (*RenewTokenRequest) ProtoMessage() {}
 
 func (x *RenewTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[155]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13892,7 +13970,7 @@ func (x *RenewTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewTokenRequest.ProtoReflect.Descriptor instead.
 func (*RenewTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{155}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *RenewTokenRequest) GetRequestId() string {
@@ -13920,7 +13998,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13932,7 +14010,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[156]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13945,7 +14023,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{156}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *RevokeTokenRequest) GetRequestId() string {
@@ -13979,7 +14057,7 @@ type TokenReply struct {
 
 func (x *TokenReply) Reset() {
 	*x = TokenReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13991,7 +14069,7 @@ func (x *TokenReply) String() string {
 func (*TokenReply) ProtoMessage() {}
 
 func (x *TokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[157]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14004,7 +14082,7 @@ func (x *TokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenReply.ProtoReflect.Descriptor instead.
 func (*TokenReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{157}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *TokenReply) GetToken() *Token {
@@ -14031,7 +14109,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14043,7 +14121,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[158]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14056,7 +14134,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{158}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *ListTokensRequest) GetPageSize() int32 {
@@ -14084,7 +14162,7 @@ type ListTokensReply struct {
 
 func (x *ListTokensReply) Reset() {
 	*x = ListTokensReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14096,7 +14174,7 @@ func (x *ListTokensReply) String() string {
 func (*ListTokensReply) ProtoMessage() {}
 
 func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[159]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14109,7 +14187,7 @@ func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensReply.ProtoReflect.Descriptor instead.
 func (*ListTokensReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{159}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *ListTokensReply) GetItems() []*Token {
@@ -14143,7 +14221,7 @@ type ListOwnCredentialsRequest struct {
 
 func (x *ListOwnCredentialsRequest) Reset() {
 	*x = ListOwnCredentialsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14155,7 +14233,7 @@ func (x *ListOwnCredentialsRequest) String() string {
 func (*ListOwnCredentialsRequest) ProtoMessage() {}
 
 func (x *ListOwnCredentialsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[160]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14168,7 +14246,7 @@ func (x *ListOwnCredentialsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOwnCredentialsRequest.ProtoReflect.Descriptor instead.
 func (*ListOwnCredentialsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{160}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *ListOwnCredentialsRequest) GetPageSize() int32 {
@@ -14197,7 +14275,7 @@ type ListOwnCredentialsReply struct {
 
 func (x *ListOwnCredentialsReply) Reset() {
 	*x = ListOwnCredentialsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14209,7 +14287,7 @@ func (x *ListOwnCredentialsReply) String() string {
 func (*ListOwnCredentialsReply) ProtoMessage() {}
 
 func (x *ListOwnCredentialsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[161]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14222,7 +14300,7 @@ func (x *ListOwnCredentialsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOwnCredentialsReply.ProtoReflect.Descriptor instead.
 func (*ListOwnCredentialsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{161}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *ListOwnCredentialsReply) GetCertificates() []*Certificate {
@@ -14282,7 +14360,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14294,7 +14372,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[162]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14307,7 +14385,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{162}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *Token) GetId() string {
@@ -14467,14 +14545,14 @@ type Certificate struct {
 	// After a renewal by its holder: the serial number of the original certificate, which someone else issued. At most 256 certificates with
 	// the same origin may be valid, or revoked and not yet expired.
 	Origin        string `protobuf:"bytes,11,opt,name=origin,proto3" json:"origin,omitempty"`
-	RevokedIndex  uint64 `protobuf:"varint,12,opt,name=revoked_index,json=revokedIndex,proto3" json:"revoked_index,omitempty"` // log index of its revocation; 0: not revoked, or the node runs an earlier release
+	RevokedIndex  uint64 `protobuf:"varint,12,opt,name=revoked_index,json=revokedIndex,proto3" json:"revoked_index,omitempty"` // log index of its revocation; 0: not revoked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14486,7 +14564,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[163]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14499,7 +14577,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{163}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *Certificate) GetSerial() string {
@@ -14614,7 +14692,7 @@ type ForeignAuthority struct {
 
 func (x *ForeignAuthority) Reset() {
 	*x = ForeignAuthority{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14626,7 +14704,7 @@ func (x *ForeignAuthority) String() string {
 func (*ForeignAuthority) ProtoMessage() {}
 
 func (x *ForeignAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[164]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14639,7 +14717,7 @@ func (x *ForeignAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignAuthority.ProtoReflect.Descriptor instead.
 func (*ForeignAuthority) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{164}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *ForeignAuthority) GetName() string {
@@ -14746,7 +14824,7 @@ type Denial struct {
 
 func (x *Denial) Reset() {
 	*x = Denial{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14758,7 +14836,7 @@ func (x *Denial) String() string {
 func (*Denial) ProtoMessage() {}
 
 func (x *Denial) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[165]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14771,7 +14849,7 @@ func (x *Denial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Denial.ProtoReflect.Descriptor instead.
 func (*Denial) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{165}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *Denial) GetSerial() string {
@@ -14814,7 +14892,7 @@ type TrustAuthorityRequest struct {
 
 func (x *TrustAuthorityRequest) Reset() {
 	*x = TrustAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14826,7 +14904,7 @@ func (x *TrustAuthorityRequest) String() string {
 func (*TrustAuthorityRequest) ProtoMessage() {}
 
 func (x *TrustAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[166]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14839,7 +14917,7 @@ func (x *TrustAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*TrustAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{166}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *TrustAuthorityRequest) GetRequestId() string {
@@ -14881,7 +14959,7 @@ type DistrustAuthorityRequest struct {
 
 func (x *DistrustAuthorityRequest) Reset() {
 	*x = DistrustAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14893,7 +14971,7 @@ func (x *DistrustAuthorityRequest) String() string {
 func (*DistrustAuthorityRequest) ProtoMessage() {}
 
 func (x *DistrustAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[167]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14906,7 +14984,7 @@ func (x *DistrustAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DistrustAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*DistrustAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{167}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *DistrustAuthorityRequest) GetRequestId() string {
@@ -14944,7 +15022,7 @@ type DenyForeignRequest struct {
 
 func (x *DenyForeignRequest) Reset() {
 	*x = DenyForeignRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14956,7 +15034,7 @@ func (x *DenyForeignRequest) String() string {
 func (*DenyForeignRequest) ProtoMessage() {}
 
 func (x *DenyForeignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[168]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14969,7 +15047,7 @@ func (x *DenyForeignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DenyForeignRequest.ProtoReflect.Descriptor instead.
 func (*DenyForeignRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{168}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *DenyForeignRequest) GetRequestId() string {
@@ -15023,7 +15101,7 @@ type ListTrustedRequest struct {
 
 func (x *ListTrustedRequest) Reset() {
 	*x = ListTrustedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15035,7 +15113,7 @@ func (x *ListTrustedRequest) String() string {
 func (*ListTrustedRequest) ProtoMessage() {}
 
 func (x *ListTrustedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[169]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15048,7 +15126,7 @@ func (x *ListTrustedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTrustedRequest.ProtoReflect.Descriptor instead.
 func (*ListTrustedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{169}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *ListTrustedRequest) GetKey() string {
@@ -15068,7 +15146,7 @@ type ListTrustedReply struct {
 
 func (x *ListTrustedReply) Reset() {
 	*x = ListTrustedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15080,7 +15158,7 @@ func (x *ListTrustedReply) String() string {
 func (*ListTrustedReply) ProtoMessage() {}
 
 func (x *ListTrustedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[170]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15093,7 +15171,7 @@ func (x *ListTrustedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTrustedReply.ProtoReflect.Descriptor instead.
 func (*ListTrustedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{170}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *ListTrustedReply) GetItems() []*ForeignAuthority {
@@ -15131,7 +15209,7 @@ type ChangeNodeRequest struct {
 
 func (x *ChangeNodeRequest) Reset() {
 	*x = ChangeNodeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15143,7 +15221,7 @@ func (x *ChangeNodeRequest) String() string {
 func (*ChangeNodeRequest) ProtoMessage() {}
 
 func (x *ChangeNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[171]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15156,7 +15234,7 @@ func (x *ChangeNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeNodeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeNodeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{171}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *ChangeNodeRequest) GetRequestId() string {
@@ -15218,7 +15296,7 @@ type ChangeNodeReply struct {
 
 func (x *ChangeNodeReply) Reset() {
 	*x = ChangeNodeReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15230,7 +15308,7 @@ func (x *ChangeNodeReply) String() string {
 func (*ChangeNodeReply) ProtoMessage() {}
 
 func (x *ChangeNodeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[172]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15243,7 +15321,7 @@ func (x *ChangeNodeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeNodeReply.ProtoReflect.Descriptor instead.
 func (*ChangeNodeReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{172}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *ChangeNodeReply) GetNode() string {
@@ -15268,7 +15346,7 @@ type SaveBackupRequest struct {
 
 func (x *SaveBackupRequest) Reset() {
 	*x = SaveBackupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15280,7 +15358,7 @@ func (x *SaveBackupRequest) String() string {
 func (*SaveBackupRequest) ProtoMessage() {}
 
 func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[173]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15293,7 +15371,7 @@ func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupRequest.ProtoReflect.Descriptor instead.
 func (*SaveBackupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{173}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
 }
 
 // SaveBackupReply is one chunk of the backup file. The file is complete only if the last chunk has an index.
@@ -15308,7 +15386,7 @@ type SaveBackupReply struct {
 
 func (x *SaveBackupReply) Reset() {
 	*x = SaveBackupReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15320,7 +15398,7 @@ func (x *SaveBackupReply) String() string {
 func (*SaveBackupReply) ProtoMessage() {}
 
 func (x *SaveBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[174]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15333,7 +15411,7 @@ func (x *SaveBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupReply.ProtoReflect.Descriptor instead.
 func (*SaveBackupReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{174}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *SaveBackupReply) GetData() []byte {
@@ -15367,7 +15445,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15379,7 +15457,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[175]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15392,7 +15470,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{175}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *SealRequest) GetRequestId() string {
@@ -15438,7 +15516,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15450,7 +15528,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[176]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15463,7 +15541,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{176}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *Grant) GetId() string {
@@ -15618,7 +15696,7 @@ type ChangeGrantsRequest struct {
 
 func (x *ChangeGrantsRequest) Reset() {
 	*x = ChangeGrantsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15630,7 +15708,7 @@ func (x *ChangeGrantsRequest) String() string {
 func (*ChangeGrantsRequest) ProtoMessage() {}
 
 func (x *ChangeGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[177]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15643,7 +15721,7 @@ func (x *ChangeGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{177}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *ChangeGrantsRequest) GetRequestId() string {
@@ -15686,7 +15764,7 @@ type ListGrantsRequest struct {
 
 func (x *ListGrantsRequest) Reset() {
 	*x = ListGrantsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15698,7 +15776,7 @@ func (x *ListGrantsRequest) String() string {
 func (*ListGrantsRequest) ProtoMessage() {}
 
 func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[178]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15711,7 +15789,7 @@ func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ListGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{178}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *ListGrantsRequest) GetPageSize() int32 {
@@ -15753,7 +15831,7 @@ type ListGrantsReply struct {
 
 func (x *ListGrantsReply) Reset() {
 	*x = ListGrantsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15765,7 +15843,7 @@ func (x *ListGrantsReply) String() string {
 func (*ListGrantsReply) ProtoMessage() {}
 
 func (x *ListGrantsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[179]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15778,7 +15856,7 @@ func (x *ListGrantsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsReply.ProtoReflect.Descriptor instead.
 func (*ListGrantsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{179}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *ListGrantsReply) GetItems() []*Grant {
@@ -15816,7 +15894,7 @@ type GrantChange struct {
 
 func (x *GrantChange) Reset() {
 	*x = GrantChange{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15828,7 +15906,7 @@ func (x *GrantChange) String() string {
 func (*GrantChange) ProtoMessage() {}
 
 func (x *GrantChange) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[180]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15841,7 +15919,7 @@ func (x *GrantChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantChange.ProtoReflect.Descriptor instead.
 func (*GrantChange) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{180}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *GrantChange) GetIndex() uint64 {
@@ -15898,7 +15976,7 @@ type ListGrantChangesReply struct {
 
 func (x *ListGrantChangesReply) Reset() {
 	*x = ListGrantChangesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15910,7 +15988,7 @@ func (x *ListGrantChangesReply) String() string {
 func (*ListGrantChangesReply) ProtoMessage() {}
 
 func (x *ListGrantChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[181]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15923,7 +16001,7 @@ func (x *ListGrantChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantChangesReply.ProtoReflect.Descriptor instead.
 func (*ListGrantChangesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{181}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *ListGrantChangesReply) GetItems() []*GrantChange {
@@ -15966,7 +16044,7 @@ type StartReviewRequest struct {
 
 func (x *StartReviewRequest) Reset() {
 	*x = StartReviewRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15978,7 +16056,7 @@ func (x *StartReviewRequest) String() string {
 func (*StartReviewRequest) ProtoMessage() {}
 
 func (x *StartReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[182]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15991,7 +16069,7 @@ func (x *StartReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartReviewRequest.ProtoReflect.Descriptor instead.
 func (*StartReviewRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *StartReviewRequest) GetRequestId() string {
@@ -16036,7 +16114,7 @@ type DecideReviewRequest struct {
 
 func (x *DecideReviewRequest) Reset() {
 	*x = DecideReviewRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16048,7 +16126,7 @@ func (x *DecideReviewRequest) String() string {
 func (*DecideReviewRequest) ProtoMessage() {}
 
 func (x *DecideReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[183]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16061,7 +16139,7 @@ func (x *DecideReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideReviewRequest.ProtoReflect.Descriptor instead.
 func (*DecideReviewRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{183}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *DecideReviewRequest) GetRequestId() string {
@@ -16119,7 +16197,7 @@ type ChangeGroupRequest struct {
 
 func (x *ChangeGroupRequest) Reset() {
 	*x = ChangeGroupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16131,7 +16209,7 @@ func (x *ChangeGroupRequest) String() string {
 func (*ChangeGroupRequest) ProtoMessage() {}
 
 func (x *ChangeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[184]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16144,7 +16222,7 @@ func (x *ChangeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGroupRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{184}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *ChangeGroupRequest) GetRequestId() string {
@@ -16190,7 +16268,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16202,7 +16280,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[185]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16215,7 +16293,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{185}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
 }
 
 type ListGroupsReply struct {
@@ -16228,7 +16306,7 @@ type ListGroupsReply struct {
 
 func (x *ListGroupsReply) Reset() {
 	*x = ListGroupsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16240,7 +16318,7 @@ func (x *ListGroupsReply) String() string {
 func (*ListGroupsReply) ProtoMessage() {}
 
 func (x *ListGroupsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[186]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16253,7 +16331,7 @@ func (x *ListGroupsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsReply.ProtoReflect.Descriptor instead.
 func (*ListGroupsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{186}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *ListGroupsReply) GetItems() []*Membership {
@@ -16282,7 +16360,7 @@ type Membership struct {
 
 func (x *Membership) Reset() {
 	*x = Membership{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16294,7 +16372,7 @@ func (x *Membership) String() string {
 func (*Membership) ProtoMessage() {}
 
 func (x *Membership) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[187]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16307,7 +16385,7 @@ func (x *Membership) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Membership.ProtoReflect.Descriptor instead.
 func (*Membership) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{187}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *Membership) GetGroup() string {
@@ -16353,7 +16431,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16365,7 +16443,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[188]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16378,7 +16456,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{188}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *ExplainRequest) GetAction() string {
@@ -16443,7 +16521,7 @@ type ExplainReply struct {
 
 func (x *ExplainReply) Reset() {
 	*x = ExplainReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16455,7 +16533,7 @@ func (x *ExplainReply) String() string {
 func (*ExplainReply) ProtoMessage() {}
 
 func (x *ExplainReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[189]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16468,7 +16546,7 @@ func (x *ExplainReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainReply.ProtoReflect.Descriptor instead.
 func (*ExplainReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{189}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *ExplainReply) GetWho() string {
@@ -16516,7 +16594,7 @@ type WhoCanRequest struct {
 
 func (x *WhoCanRequest) Reset() {
 	*x = WhoCanRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16528,7 +16606,7 @@ func (x *WhoCanRequest) String() string {
 func (*WhoCanRequest) ProtoMessage() {}
 
 func (x *WhoCanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[190]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16541,7 +16619,7 @@ func (x *WhoCanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoCanRequest.ProtoReflect.Descriptor instead.
 func (*WhoCanRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{190}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *WhoCanRequest) GetAction() string {
@@ -16568,7 +16646,7 @@ type WhoCanReply struct {
 
 func (x *WhoCanReply) Reset() {
 	*x = WhoCanReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16580,7 +16658,7 @@ func (x *WhoCanReply) String() string {
 func (*WhoCanReply) ProtoMessage() {}
 
 func (x *WhoCanReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[191]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16593,7 +16671,7 @@ func (x *WhoCanReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoCanReply.ProtoReflect.Descriptor instead.
 func (*WhoCanReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{191}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *WhoCanReply) GetItems() []*Holder {
@@ -16626,7 +16704,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16638,7 +16716,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[192]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16651,7 +16729,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{192}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *Holder) GetWho() string {
@@ -16716,16 +16794,16 @@ type ReplayUsesRequest struct {
 	Change  isReplayUsesRequest_Change `protobuf_oneof:"change"`
 	Version uint32                     `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"` // only uses of this version of the key; 0: all
 	// Leave out operations with the public key, and read the usage logs while a node has no summary. It needs key, and is ignored
-	// with a change. Release 0.5 reads the summaries only if this is set.
+	// with a change.
 	Summary       bool   `protobuf:"varint,8,opt,name=summary,proto3" json:"summary,omitempty"`
-	Prefix        string `protobuf:"bytes,9,opt,name=prefix,proto3" json:"prefix,omitempty"` // only keys whose names begin with this; release 0.5 ignores it
+	Prefix        string `protobuf:"bytes,9,opt,name=prefix,proto3" json:"prefix,omitempty"` // only keys whose names begin with this
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplayUsesRequest) Reset() {
 	*x = ReplayUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16737,7 +16815,7 @@ func (x *ReplayUsesRequest) String() string {
 func (*ReplayUsesRequest) ProtoMessage() {}
 
 func (x *ReplayUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[193]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16750,7 +16828,7 @@ func (x *ReplayUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayUsesRequest.ProtoReflect.Descriptor instead.
 func (*ReplayUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{193}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *ReplayUsesRequest) GetSince() *timestamppb.Timestamp {
@@ -16860,7 +16938,7 @@ type ReplayUsesReply struct {
 	UsedGrants    []string               `protobuf:"bytes,4,rep,name=used_grants,json=usedGrants,proto3" json:"used_grants,omitempty"` // ids of the grants that allowed at least one use, or may have
 	Needs         []*Approval            `protobuf:"bytes,5,rep,name=needs,proto3" json:"needs,omitempty"`                             // approvals that the change would need
 	Unanswered    []*UnansweredNode      `protobuf:"bytes,6,rep,name=unanswered,proto3" json:"unanswered,omitempty"`
-	Version       uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`                              // that of the request; 0 from a release that ignores it
+	Version       uint32                 `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`                              // that of the request
 	CountedSince  *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=counted_since,json=countedSince,proto3" json:"counted_since,omitempty"` // set if the counts include uses before since, back to this time
 	Gaps          []*RecordGap           `protobuf:"bytes,9,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	UnknownGrants []string               `protobuf:"bytes,10,rep,name=unknown_grants,json=unknownGrants,proto3" json:"unknown_grants,omitempty"` // ids of the grants whose uses a gap may hide
@@ -16872,7 +16950,7 @@ type ReplayUsesReply struct {
 
 func (x *ReplayUsesReply) Reset() {
 	*x = ReplayUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16884,7 +16962,7 @@ func (x *ReplayUsesReply) String() string {
 func (*ReplayUsesReply) ProtoMessage() {}
 
 func (x *ReplayUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[194]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16897,7 +16975,7 @@ func (x *ReplayUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayUsesReply.ProtoReflect.Descriptor instead.
 func (*ReplayUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{194}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *ReplayUsesReply) GetItems() []*UseSum {
@@ -16988,7 +17066,7 @@ type AnalyseIncidentRequest struct {
 
 func (x *AnalyseIncidentRequest) Reset() {
 	*x = AnalyseIncidentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17000,7 +17078,7 @@ func (x *AnalyseIncidentRequest) String() string {
 func (*AnalyseIncidentRequest) ProtoMessage() {}
 
 func (x *AnalyseIncidentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[195]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17013,7 +17091,7 @@ func (x *AnalyseIncidentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseIncidentRequest.ProtoReflect.Descriptor instead.
 func (*AnalyseIncidentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{195}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *AnalyseIncidentRequest) GetKey() string {
@@ -17055,7 +17133,7 @@ type AnalyseIncidentReply struct {
 
 func (x *AnalyseIncidentReply) Reset() {
 	*x = AnalyseIncidentReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17067,7 +17145,7 @@ func (x *AnalyseIncidentReply) String() string {
 func (*AnalyseIncidentReply) ProtoMessage() {}
 
 func (x *AnalyseIncidentReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[196]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17080,7 +17158,7 @@ func (x *AnalyseIncidentReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseIncidentReply.ProtoReflect.Descriptor instead.
 func (*AnalyseIncidentReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{196}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *AnalyseIncidentReply) GetIndex() uint64 {
@@ -17164,7 +17242,7 @@ type IncidentStep struct {
 
 func (x *IncidentStep) Reset() {
 	*x = IncidentStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17176,7 +17254,7 @@ func (x *IncidentStep) String() string {
 func (*IncidentStep) ProtoMessage() {}
 
 func (x *IncidentStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[197]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17189,7 +17267,7 @@ func (x *IncidentStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncidentStep.ProtoReflect.Descriptor instead.
 func (*IncidentStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{197}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *IncidentStep) GetStep() string {
@@ -17224,7 +17302,7 @@ type AnalyseDismissalRequest struct {
 
 func (x *AnalyseDismissalRequest) Reset() {
 	*x = AnalyseDismissalRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17236,7 +17314,7 @@ func (x *AnalyseDismissalRequest) String() string {
 func (*AnalyseDismissalRequest) ProtoMessage() {}
 
 func (x *AnalyseDismissalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[198]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17249,7 +17327,7 @@ func (x *AnalyseDismissalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseDismissalRequest.ProtoReflect.Descriptor instead.
 func (*AnalyseDismissalRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{198}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *AnalyseDismissalRequest) GetRole() string {
@@ -17283,7 +17361,7 @@ type AnalyseDismissalReply struct {
 
 func (x *AnalyseDismissalReply) Reset() {
 	*x = AnalyseDismissalReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17295,7 +17373,7 @@ func (x *AnalyseDismissalReply) String() string {
 func (*AnalyseDismissalReply) ProtoMessage() {}
 
 func (x *AnalyseDismissalReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[199]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17308,7 +17386,7 @@ func (x *AnalyseDismissalReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnalyseDismissalReply.ProtoReflect.Descriptor instead.
 func (*AnalyseDismissalReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{199}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *AnalyseDismissalReply) GetIndex() uint64 {
@@ -17337,7 +17415,7 @@ type Remnant struct {
 
 func (x *Remnant) Reset() {
 	*x = Remnant{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17349,7 +17427,7 @@ func (x *Remnant) String() string {
 func (*Remnant) ProtoMessage() {}
 
 func (x *Remnant) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[200]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17362,7 +17440,7 @@ func (x *Remnant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remnant.ProtoReflect.Descriptor instead.
 func (*Remnant) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{200}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *Remnant) GetKind() string {
@@ -17402,7 +17480,7 @@ type UseSum struct {
 
 func (x *UseSum) Reset() {
 	*x = UseSum{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17414,7 +17492,7 @@ func (x *UseSum) String() string {
 func (*UseSum) ProtoMessage() {}
 
 func (x *UseSum) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[201]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17427,7 +17505,7 @@ func (x *UseSum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseSum.ProtoReflect.Descriptor instead.
 func (*UseSum) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{201}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *UseSum) GetPrincipal() string {
@@ -17497,7 +17575,7 @@ type RequireApprovalRequest struct {
 
 func (x *RequireApprovalRequest) Reset() {
 	*x = RequireApprovalRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17509,7 +17587,7 @@ func (x *RequireApprovalRequest) String() string {
 func (*RequireApprovalRequest) ProtoMessage() {}
 
 func (x *RequireApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[202]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17522,7 +17600,7 @@ func (x *RequireApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequireApprovalRequest.ProtoReflect.Descriptor instead.
 func (*RequireApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{202}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *RequireApprovalRequest) GetRequestId() string {
@@ -17554,7 +17632,7 @@ type ListApprovalsRequest struct {
 
 func (x *ListApprovalsRequest) Reset() {
 	*x = ListApprovalsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17566,7 +17644,7 @@ func (x *ListApprovalsRequest) String() string {
 func (*ListApprovalsRequest) ProtoMessage() {}
 
 func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[203]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17579,7 +17657,7 @@ func (x *ListApprovalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListApprovalsRequest.ProtoReflect.Descriptor instead.
 func (*ListApprovalsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{203}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
 }
 
 type ListApprovalsReply struct {
@@ -17592,7 +17670,7 @@ type ListApprovalsReply struct {
 
 func (x *ListApprovalsReply) Reset() {
 	*x = ListApprovalsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17604,7 +17682,7 @@ func (x *ListApprovalsReply) String() string {
 func (*ListApprovalsReply) ProtoMessage() {}
 
 func (x *ListApprovalsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[204]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17617,7 +17695,7 @@ func (x *ListApprovalsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListApprovalsReply.ProtoReflect.Descriptor instead.
 func (*ListApprovalsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{204}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *ListApprovalsReply) GetItems() []*ApprovalRule {
@@ -17648,7 +17726,7 @@ type ApprovalRule struct {
 
 func (x *ApprovalRule) Reset() {
 	*x = ApprovalRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17660,7 +17738,7 @@ func (x *ApprovalRule) String() string {
 func (*ApprovalRule) ProtoMessage() {}
 
 func (x *ApprovalRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[205]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17673,7 +17751,7 @@ func (x *ApprovalRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApprovalRule.ProtoReflect.Descriptor instead.
 func (*ApprovalRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{205}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *ApprovalRule) GetClass() string {
@@ -17729,7 +17807,7 @@ type ListRequestsRequest struct {
 
 func (x *ListRequestsRequest) Reset() {
 	*x = ListRequestsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17741,7 +17819,7 @@ func (x *ListRequestsRequest) String() string {
 func (*ListRequestsRequest) ProtoMessage() {}
 
 func (x *ListRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[206]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17754,7 +17832,7 @@ func (x *ListRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ListRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{206}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *ListRequestsRequest) GetPageSize() int32 {
@@ -17789,7 +17867,7 @@ type ListRequestsReply struct {
 
 func (x *ListRequestsReply) Reset() {
 	*x = ListRequestsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17801,7 +17879,7 @@ func (x *ListRequestsReply) String() string {
 func (*ListRequestsReply) ProtoMessage() {}
 
 func (x *ListRequestsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[207]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17814,7 +17892,7 @@ func (x *ListRequestsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequestsReply.ProtoReflect.Descriptor instead.
 func (*ListRequestsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{207}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *ListRequestsReply) GetItems() []*ChangeRequest {
@@ -17847,7 +17925,7 @@ type GetRequestRequest struct {
 
 func (x *GetRequestRequest) Reset() {
 	*x = GetRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17859,7 +17937,7 @@ func (x *GetRequestRequest) String() string {
 func (*GetRequestRequest) ProtoMessage() {}
 
 func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[208]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17872,7 +17950,7 @@ func (x *GetRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequestRequest.ProtoReflect.Descriptor instead.
 func (*GetRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{208}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *GetRequestRequest) GetId() string {
@@ -17892,7 +17970,7 @@ type RequestReply struct {
 
 func (x *RequestReply) Reset() {
 	*x = RequestReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17904,7 +17982,7 @@ func (x *RequestReply) String() string {
 func (*RequestReply) ProtoMessage() {}
 
 func (x *RequestReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[209]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17917,7 +17995,7 @@ func (x *RequestReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestReply.ProtoReflect.Descriptor instead.
 func (*RequestReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{209}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *RequestReply) GetRequest() *ChangeRequest {
@@ -17963,9 +18041,9 @@ type ChangeRequest struct {
 	// empty in a list, and for a command that replaces nothing.
 	Current []string `protobuf:"bytes,41,rep,name=current,proto3" json:"current,omitempty"`
 	// The command with the present values in place of the new ones, encoded like command. It is set where current has words, and for a
-	// wallet's rules. Nodes before release 0.5 leave it empty.
+	// wallet's rules.
 	CurrentCommand []byte `protobuf:"bytes,50,opt,name=current_command,json=currentCommand,proto3" json:"current_command,omitempty"`
-	// What an open request for a destruction would destroy, and how long after its execution. Unset in a list, and before release 0.5.
+	// What an open request for a destruction would destroy, and how long after its execution. Unset in a list.
 	DestroysVersions []uint32             `protobuf:"varint,51,rep,packed,name=destroys_versions,json=destroysVersions,proto3" json:"destroys_versions,omitempty"`
 	DestroysAfter    *durationpb.Duration `protobuf:"bytes,52,opt,name=destroys_after,json=destroysAfter,proto3" json:"destroys_after,omitempty"`
 	// What looks wrong in an open request about a wallet, and what a rescue cannot move. Approvers do not sign these sentences.
@@ -17976,7 +18054,7 @@ type ChangeRequest struct {
 
 func (x *ChangeRequest) Reset() {
 	*x = ChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17988,7 +18066,7 @@ func (x *ChangeRequest) String() string {
 func (*ChangeRequest) ProtoMessage() {}
 
 func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[210]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18001,7 +18079,7 @@ func (x *ChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{210}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *ChangeRequest) GetId() string {
@@ -18176,7 +18254,7 @@ type Quorum struct {
 
 func (x *Quorum) Reset() {
 	*x = Quorum{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18188,7 +18266,7 @@ func (x *Quorum) String() string {
 func (*Quorum) ProtoMessage() {}
 
 func (x *Quorum) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[211]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18201,7 +18279,7 @@ func (x *Quorum) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quorum.ProtoReflect.Descriptor instead.
 func (*Quorum) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{211}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
 }
 
 func (x *Quorum) GetNeeds() string {
@@ -18238,7 +18316,7 @@ type Consent struct {
 
 func (x *Consent) Reset() {
 	*x = Consent{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18250,7 +18328,7 @@ func (x *Consent) String() string {
 func (*Consent) ProtoMessage() {}
 
 func (x *Consent) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[212]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18263,7 +18341,7 @@ func (x *Consent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consent.ProtoReflect.Descriptor instead.
 func (*Consent) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{212}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *Consent) GetBy() string {
@@ -18314,7 +18392,7 @@ type PasskeyAssertion struct {
 
 func (x *PasskeyAssertion) Reset() {
 	*x = PasskeyAssertion{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18326,7 +18404,7 @@ func (x *PasskeyAssertion) String() string {
 func (*PasskeyAssertion) ProtoMessage() {}
 
 func (x *PasskeyAssertion) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[213]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18339,7 +18417,7 @@ func (x *PasskeyAssertion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PasskeyAssertion.ProtoReflect.Descriptor instead.
 func (*PasskeyAssertion) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{213}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *PasskeyAssertion) GetPublicKey() []byte {
@@ -18385,7 +18463,7 @@ type Passkey struct {
 
 func (x *Passkey) Reset() {
 	*x = Passkey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18397,7 +18475,7 @@ func (x *Passkey) String() string {
 func (*Passkey) ProtoMessage() {}
 
 func (x *Passkey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[214]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18410,7 +18488,7 @@ func (x *Passkey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Passkey.ProtoReflect.Descriptor instead.
 func (*Passkey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{214}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *Passkey) GetId() string {
@@ -18471,7 +18549,7 @@ type ListPasskeysRequest struct {
 
 func (x *ListPasskeysRequest) Reset() {
 	*x = ListPasskeysRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18483,7 +18561,7 @@ func (x *ListPasskeysRequest) String() string {
 func (*ListPasskeysRequest) ProtoMessage() {}
 
 func (x *ListPasskeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[215]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18496,7 +18574,7 @@ func (x *ListPasskeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPasskeysRequest.ProtoReflect.Descriptor instead.
 func (*ListPasskeysRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{215}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *ListPasskeysRequest) GetRequest() string {
@@ -18518,7 +18596,7 @@ type ListPasskeysReply struct {
 
 func (x *ListPasskeysReply) Reset() {
 	*x = ListPasskeysReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18530,7 +18608,7 @@ func (x *ListPasskeysReply) String() string {
 func (*ListPasskeysReply) ProtoMessage() {}
 
 func (x *ListPasskeysReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[216]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18543,7 +18621,7 @@ func (x *ListPasskeysReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPasskeysReply.ProtoReflect.Descriptor instead.
 func (*ListPasskeysReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{216}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *ListPasskeysReply) GetItems() []*Passkey {
@@ -18584,7 +18662,7 @@ type AddPasskeyRequest struct {
 
 func (x *AddPasskeyRequest) Reset() {
 	*x = AddPasskeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18596,7 +18674,7 @@ func (x *AddPasskeyRequest) String() string {
 func (*AddPasskeyRequest) ProtoMessage() {}
 
 func (x *AddPasskeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[217]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18609,7 +18687,7 @@ func (x *AddPasskeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPasskeyRequest.ProtoReflect.Descriptor instead.
 func (*AddPasskeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{217}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *AddPasskeyRequest) GetName() string {
@@ -18638,7 +18716,7 @@ type RevokePasskeysRequest struct {
 
 func (x *RevokePasskeysRequest) Reset() {
 	*x = RevokePasskeysRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18650,7 +18728,7 @@ func (x *RevokePasskeysRequest) String() string {
 func (*RevokePasskeysRequest) ProtoMessage() {}
 
 func (x *RevokePasskeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[218]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18663,7 +18741,7 @@ func (x *RevokePasskeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokePasskeysRequest.ProtoReflect.Descriptor instead.
 func (*RevokePasskeysRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{218}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *RevokePasskeysRequest) GetRequestId() string {
@@ -18705,7 +18783,7 @@ type SetPasskeyAddressRequest struct {
 
 func (x *SetPasskeyAddressRequest) Reset() {
 	*x = SetPasskeyAddressRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18717,7 +18795,7 @@ func (x *SetPasskeyAddressRequest) String() string {
 func (*SetPasskeyAddressRequest) ProtoMessage() {}
 
 func (x *SetPasskeyAddressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[219]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18730,7 +18808,7 @@ func (x *SetPasskeyAddressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasskeyAddressRequest.ProtoReflect.Descriptor instead.
 func (*SetPasskeyAddressRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{219}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *SetPasskeyAddressRequest) GetRequestId() string {
@@ -18769,7 +18847,7 @@ type DecideRequestRequest struct {
 
 func (x *DecideRequestRequest) Reset() {
 	*x = DecideRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18781,7 +18859,7 @@ func (x *DecideRequestRequest) String() string {
 func (*DecideRequestRequest) ProtoMessage() {}
 
 func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[220]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18794,7 +18872,7 @@ func (x *DecideRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideRequestRequest.ProtoReflect.Descriptor instead.
 func (*DecideRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{220}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *DecideRequestRequest) GetRequestId() string {
@@ -18856,7 +18934,7 @@ type ExecuteRequestRequest struct {
 
 func (x *ExecuteRequestRequest) Reset() {
 	*x = ExecuteRequestRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18868,7 +18946,7 @@ func (x *ExecuteRequestRequest) String() string {
 func (*ExecuteRequestRequest) ProtoMessage() {}
 
 func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[221]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18881,7 +18959,7 @@ func (x *ExecuteRequestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecuteRequestRequest.ProtoReflect.Descriptor instead.
 func (*ExecuteRequestRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{221}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *ExecuteRequestRequest) GetRequestId() string {
@@ -18912,7 +18990,7 @@ type LockdownRequest struct {
 
 func (x *LockdownRequest) Reset() {
 	*x = LockdownRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18924,7 +19002,7 @@ func (x *LockdownRequest) String() string {
 func (*LockdownRequest) ProtoMessage() {}
 
 func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[222]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18937,7 +19015,7 @@ func (x *LockdownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockdownRequest.ProtoReflect.Descriptor instead.
 func (*LockdownRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{222}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
 }
 
 func (x *LockdownRequest) GetRequestId() string {
@@ -18983,7 +19061,7 @@ type ListLockdownsRequest struct {
 
 func (x *ListLockdownsRequest) Reset() {
 	*x = ListLockdownsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18995,7 +19073,7 @@ func (x *ListLockdownsRequest) String() string {
 func (*ListLockdownsRequest) ProtoMessage() {}
 
 func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[223]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19008,7 +19086,7 @@ func (x *ListLockdownsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLockdownsRequest.ProtoReflect.Descriptor instead.
 func (*ListLockdownsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{223}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
 }
 
 type ListLockdownsReply struct {
@@ -19021,7 +19099,7 @@ type ListLockdownsReply struct {
 
 func (x *ListLockdownsReply) Reset() {
 	*x = ListLockdownsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19033,7 +19111,7 @@ func (x *ListLockdownsReply) String() string {
 func (*ListLockdownsReply) ProtoMessage() {}
 
 func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[224]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19046,7 +19124,7 @@ func (x *ListLockdownsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLockdownsReply.ProtoReflect.Descriptor instead.
 func (*ListLockdownsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{224}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *ListLockdownsReply) GetItems() []*Lockdown {
@@ -19075,7 +19153,7 @@ type Lockdown struct {
 
 func (x *Lockdown) Reset() {
 	*x = Lockdown{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19087,7 +19165,7 @@ func (x *Lockdown) String() string {
 func (*Lockdown) ProtoMessage() {}
 
 func (x *Lockdown) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[225]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19100,7 +19178,7 @@ func (x *Lockdown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockdown.ProtoReflect.Descriptor instead.
 func (*Lockdown) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{225}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
 }
 
 func (x *Lockdown) GetKeys() string {
@@ -19163,7 +19241,7 @@ type Provider struct {
 
 func (x *Provider) Reset() {
 	*x = Provider{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19175,7 +19253,7 @@ func (x *Provider) String() string {
 func (*Provider) ProtoMessage() {}
 
 func (x *Provider) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[226]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19188,7 +19266,7 @@ func (x *Provider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Provider.ProtoReflect.Descriptor instead.
 func (*Provider) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{226}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *Provider) GetIssuer() string {
@@ -19341,7 +19419,7 @@ type GetProviderRequest struct {
 
 func (x *GetProviderRequest) Reset() {
 	*x = GetProviderRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19353,7 +19431,7 @@ func (x *GetProviderRequest) String() string {
 func (*GetProviderRequest) ProtoMessage() {}
 
 func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[227]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19366,7 +19444,7 @@ func (x *GetProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProviderRequest.ProtoReflect.Descriptor instead.
 func (*GetProviderRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{227}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *GetProviderRequest) GetName() string {
@@ -19402,7 +19480,7 @@ type GetProviderReply struct {
 
 func (x *GetProviderReply) Reset() {
 	*x = GetProviderReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19414,7 +19492,7 @@ func (x *GetProviderReply) String() string {
 func (*GetProviderReply) ProtoMessage() {}
 
 func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[228]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19427,7 +19505,7 @@ func (x *GetProviderReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProviderReply.ProtoReflect.Descriptor instead.
 func (*GetProviderReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{228}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *GetProviderReply) GetName() string {
@@ -19519,7 +19597,7 @@ type RelayLoginRequest struct {
 
 func (x *RelayLoginRequest) Reset() {
 	*x = RelayLoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19531,7 +19609,7 @@ func (x *RelayLoginRequest) String() string {
 func (*RelayLoginRequest) ProtoMessage() {}
 
 func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[229]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19544,7 +19622,7 @@ func (x *RelayLoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayLoginRequest.ProtoReflect.Descriptor instead.
 func (*RelayLoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{229}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
 }
 
 func (x *RelayLoginRequest) GetProvider() string {
@@ -19572,7 +19650,7 @@ type RelayLoginReply struct {
 
 func (x *RelayLoginReply) Reset() {
 	*x = RelayLoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19584,7 +19662,7 @@ func (x *RelayLoginReply) String() string {
 func (*RelayLoginReply) ProtoMessage() {}
 
 func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[230]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19597,7 +19675,7 @@ func (x *RelayLoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelayLoginReply.ProtoReflect.Descriptor instead.
 func (*RelayLoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{230}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *RelayLoginReply) GetAnswer() string {
@@ -19629,7 +19707,7 @@ type GetSelfRequest struct {
 
 func (x *GetSelfRequest) Reset() {
 	*x = GetSelfRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19641,7 +19719,7 @@ func (x *GetSelfRequest) String() string {
 func (*GetSelfRequest) ProtoMessage() {}
 
 func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[231]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19654,7 +19732,7 @@ func (x *GetSelfRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfRequest.ProtoReflect.Descriptor instead.
 func (*GetSelfRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{231}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
 }
 
 type GetSelfReply struct {
@@ -19676,7 +19754,7 @@ type GetSelfReply struct {
 
 func (x *GetSelfReply) Reset() {
 	*x = GetSelfReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19688,7 +19766,7 @@ func (x *GetSelfReply) String() string {
 func (*GetSelfReply) ProtoMessage() {}
 
 func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[232]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19701,7 +19779,7 @@ func (x *GetSelfReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSelfReply.ProtoReflect.Descriptor instead.
 func (*GetSelfReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{232}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *GetSelfReply) GetWho() string {
@@ -19787,7 +19865,7 @@ type SecurityKey struct {
 
 func (x *SecurityKey) Reset() {
 	*x = SecurityKey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19799,7 +19877,7 @@ func (x *SecurityKey) String() string {
 func (*SecurityKey) ProtoMessage() {}
 
 func (x *SecurityKey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[233]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19812,7 +19890,7 @@ func (x *SecurityKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityKey.ProtoReflect.Descriptor instead.
 func (*SecurityKey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{233}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *SecurityKey) GetId() []byte {
@@ -19854,7 +19932,7 @@ type AddSecurityKeyRequest struct {
 
 func (x *AddSecurityKeyRequest) Reset() {
 	*x = AddSecurityKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19866,7 +19944,7 @@ func (x *AddSecurityKeyRequest) String() string {
 func (*AddSecurityKeyRequest) ProtoMessage() {}
 
 func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[234]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19879,7 +19957,7 @@ func (x *AddSecurityKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddSecurityKeyRequest.ProtoReflect.Descriptor instead.
 func (*AddSecurityKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{234}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *AddSecurityKeyRequest) GetName() string {
@@ -19915,7 +19993,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19927,7 +20005,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[235]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19940,7 +20018,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{235}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *LoginRequest) GetProvider() string {
@@ -19981,7 +20059,7 @@ type ExchangeTokenRequest struct {
 
 func (x *ExchangeTokenRequest) Reset() {
 	*x = ExchangeTokenRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19993,7 +20071,7 @@ func (x *ExchangeTokenRequest) String() string {
 func (*ExchangeTokenRequest) ProtoMessage() {}
 
 func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[236]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20006,7 +20084,7 @@ func (x *ExchangeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeTokenRequest.ProtoReflect.Descriptor instead.
 func (*ExchangeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{236}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *ExchangeTokenRequest) GetToken() string {
@@ -20035,7 +20113,7 @@ type LoginReply struct {
 
 func (x *LoginReply) Reset() {
 	*x = LoginReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20047,7 +20125,7 @@ func (x *LoginReply) String() string {
 func (*LoginReply) ProtoMessage() {}
 
 func (x *LoginReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[237]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20060,7 +20138,7 @@ func (x *LoginReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginReply.ProtoReflect.Descriptor instead.
 func (*LoginReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{237}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *LoginReply) GetSession() *Token {
@@ -20099,7 +20177,7 @@ type EnrolFactorRequest struct {
 
 func (x *EnrolFactorRequest) Reset() {
 	*x = EnrolFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20111,7 +20189,7 @@ func (x *EnrolFactorRequest) String() string {
 func (*EnrolFactorRequest) ProtoMessage() {}
 
 func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[238]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20124,7 +20202,7 @@ func (x *EnrolFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorRequest.ProtoReflect.Descriptor instead.
 func (*EnrolFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{238}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
 }
 
 type EnrolFactorReply struct {
@@ -20137,7 +20215,7 @@ type EnrolFactorReply struct {
 
 func (x *EnrolFactorReply) Reset() {
 	*x = EnrolFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20149,7 +20227,7 @@ func (x *EnrolFactorReply) String() string {
 func (*EnrolFactorReply) ProtoMessage() {}
 
 func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[239]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20162,7 +20240,7 @@ func (x *EnrolFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnrolFactorReply.ProtoReflect.Descriptor instead.
 func (*EnrolFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{239}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *EnrolFactorReply) GetUri() string {
@@ -20189,7 +20267,7 @@ type VerifyFactorRequest struct {
 
 func (x *VerifyFactorRequest) Reset() {
 	*x = VerifyFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20201,7 +20279,7 @@ func (x *VerifyFactorRequest) String() string {
 func (*VerifyFactorRequest) ProtoMessage() {}
 
 func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[240]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20214,7 +20292,7 @@ func (x *VerifyFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorRequest.ProtoReflect.Descriptor instead.
 func (*VerifyFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{240}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *VerifyFactorRequest) GetCode() string {
@@ -20241,7 +20319,7 @@ type VerifyFactorReply struct {
 
 func (x *VerifyFactorReply) Reset() {
 	*x = VerifyFactorReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20253,7 +20331,7 @@ func (x *VerifyFactorReply) String() string {
 func (*VerifyFactorReply) ProtoMessage() {}
 
 func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[241]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20266,7 +20344,7 @@ func (x *VerifyFactorReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyFactorReply.ProtoReflect.Descriptor instead.
 func (*VerifyFactorReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{241}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *VerifyFactorReply) GetUntil() *timestamppb.Timestamp {
@@ -20294,7 +20372,7 @@ type ResetFactorRequest struct {
 
 func (x *ResetFactorRequest) Reset() {
 	*x = ResetFactorRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20306,7 +20384,7 @@ func (x *ResetFactorRequest) String() string {
 func (*ResetFactorRequest) ProtoMessage() {}
 
 func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[242]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20319,7 +20397,7 @@ func (x *ResetFactorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetFactorRequest.ProtoReflect.Descriptor instead.
 func (*ResetFactorRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{242}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *ResetFactorRequest) GetRequestId() string {
@@ -20357,7 +20435,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20369,7 +20447,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[243]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20382,7 +20460,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{243}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *WatchRequest) GetFromLeaf() uint64 {
@@ -20440,7 +20518,7 @@ type WatchReply struct {
 
 func (x *WatchReply) Reset() {
 	*x = WatchReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20452,7 +20530,7 @@ func (x *WatchReply) String() string {
 func (*WatchReply) ProtoMessage() {}
 
 func (x *WatchReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[244]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20465,7 +20543,7 @@ func (x *WatchReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchReply.ProtoReflect.Descriptor instead.
 func (*WatchReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{244}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
 }
 
 func (x *WatchReply) GetItems() []*Event {
@@ -20508,7 +20586,7 @@ type LogFloor struct {
 
 func (x *LogFloor) Reset() {
 	*x = LogFloor{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20520,7 +20598,7 @@ func (x *LogFloor) String() string {
 func (*LogFloor) ProtoMessage() {}
 
 func (x *LogFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[245]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20533,7 +20611,7 @@ func (x *LogFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogFloor.ProtoReflect.Descriptor instead.
 func (*LogFloor) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{245}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *LogFloor) GetLeaf() uint64 {
@@ -20566,7 +20644,7 @@ type ListEventsRequest struct {
 	Until         *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=until,proto3" json:"until,omitempty"`                                      // only events before this time
 	Actor         string                 `protobuf:"bytes,6,opt,name=actor,proto3" json:"actor,omitempty"`                                      // only events by this identity, or by identities that end with this name: administrator/ada, ada
 	Actions       []string               `protobuf:"bytes,7,rep,name=actions,proto3" json:"actions,omitempty"`                                  // only these actions; a prefix such as "key." matches all actions that begin with it
-	NewestFirst   bool                   `protobuf:"varint,8,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`      // lists backwards; a node of an earlier release ignores this field and the next
+	NewestFirst   bool                   `protobuf:"varint,8,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`      // lists backwards
 	ExceptActions []string               `protobuf:"bytes,9,rep,name=except_actions,json=exceptActions,proto3" json:"except_actions,omitempty"` // leaves out these actions, written as in actions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -20574,7 +20652,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20586,7 +20664,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[246]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20599,7 +20677,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{246}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *ListEventsRequest) GetPageSize() int32 {
@@ -20677,7 +20755,7 @@ type EventList struct {
 
 func (x *EventList) Reset() {
 	*x = EventList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20689,7 +20767,7 @@ func (x *EventList) String() string {
 func (*EventList) ProtoMessage() {}
 
 func (x *EventList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[247]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20702,7 +20780,7 @@ func (x *EventList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventList.ProtoReflect.Descriptor instead.
 func (*EventList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{247}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *EventList) GetItems() []*Event {
@@ -20754,7 +20832,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20766,7 +20844,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[248]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20779,7 +20857,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{248}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *Event) GetLeaf() uint64 {
@@ -20884,7 +20962,7 @@ type ReadRecordsRequest struct {
 
 func (x *ReadRecordsRequest) Reset() {
 	*x = ReadRecordsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20896,7 +20974,7 @@ func (x *ReadRecordsRequest) String() string {
 func (*ReadRecordsRequest) ProtoMessage() {}
 
 func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[249]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20909,7 +20987,7 @@ func (x *ReadRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{249}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
 }
 
 func (x *ReadRecordsRequest) GetNode() string {
@@ -20946,7 +21024,7 @@ type ReadRecordsReply struct {
 
 func (x *ReadRecordsReply) Reset() {
 	*x = ReadRecordsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -20958,7 +21036,7 @@ func (x *ReadRecordsReply) String() string {
 func (*ReadRecordsReply) ProtoMessage() {}
 
 func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[250]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -20971,7 +21049,7 @@ func (x *ReadRecordsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRecordsReply.ProtoReflect.Descriptor instead.
 func (*ReadRecordsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{250}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *ReadRecordsReply) GetNode() string {
@@ -21020,7 +21098,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21032,7 +21110,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[251]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21045,7 +21123,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{251}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *Record) GetLeaf() uint64 {
@@ -21092,7 +21170,7 @@ type ListUsesRequest struct {
 
 func (x *ListUsesRequest) Reset() {
 	*x = ListUsesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21104,7 +21182,7 @@ func (x *ListUsesRequest) String() string {
 func (*ListUsesRequest) ProtoMessage() {}
 
 func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[252]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21117,7 +21195,7 @@ func (x *ListUsesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesRequest.ProtoReflect.Descriptor instead.
 func (*ListUsesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{252}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *ListUsesRequest) GetNode() string {
@@ -21205,22 +21283,18 @@ func (x *ListUsesRequest) GetSummary() bool {
 }
 
 type ListUsesReply struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node that the request names, or else the node that was called. Use.node says whose log each item is from.
-	//
-	// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
-	Node          string            `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Items         []*Use            `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`                                        // a page may be short or empty even if it is not the last
-	NextPageToken string            `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"` // empty on the last page
-	Index         uint64            `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`                                       // log index of the state of the node that was called
-	Unanswered    []*UnansweredNode `protobuf:"bytes,5,rep,name=unanswered,proto3" json:"unanswered,omitempty"`                              // nodes whose uses are missing, entirely or in part
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []*Use                 `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`                                        // a page may be short or empty even if it is not the last
+	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"` // empty on the last page
+	Index         uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`                                       // log index of the state of the node that was called
+	Unanswered    []*UnansweredNode      `protobuf:"bytes,5,rep,name=unanswered,proto3" json:"unanswered,omitempty"`                              // nodes whose uses are missing, entirely or in part
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListUsesReply) Reset() {
 	*x = ListUsesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21232,7 +21306,7 @@ func (x *ListUsesReply) String() string {
 func (*ListUsesReply) ProtoMessage() {}
 
 func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[253]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21245,15 +21319,7 @@ func (x *ListUsesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsesReply.ProtoReflect.Descriptor instead.
 func (*ListUsesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{253}
-}
-
-// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
-func (x *ListUsesReply) GetNode() string {
-	if x != nil {
-		return x.Node
-	}
-	return ""
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *ListUsesReply) GetItems() []*Use {
@@ -21294,7 +21360,7 @@ type UnansweredNode struct {
 
 func (x *UnansweredNode) Reset() {
 	*x = UnansweredNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21306,7 +21372,7 @@ func (x *UnansweredNode) String() string {
 func (*UnansweredNode) ProtoMessage() {}
 
 func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[254]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21319,7 +21385,7 @@ func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnansweredNode.ProtoReflect.Descriptor instead.
 func (*UnansweredNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{254}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
 }
 
 func (x *UnansweredNode) GetNode() string {
@@ -21364,24 +21430,16 @@ type Use struct {
 	// repeats that were only counted.
 	Missing uint64 `protobuf:"varint,21,opt,name=missing,proto3" json:"missing,omitempty"`
 	// The number of uses that the record stands for, if it is that of a batch or a summary; bytes is then their sum. 0: a single use.
-	Count uint64                 `protobuf:"varint,22,opt,name=count,proto3" json:"count,omitempty"`
-	Since *timestamppb.Timestamp `protobuf:"bytes,23,opt,name=since,proto3" json:"since,omitempty"` // of a summary: the time of its first use
-	Kind  string                 `protobuf:"bytes,60,opt,name=kind,proto3" json:"kind,omitempty"`   // use: a key use; request: a request refused before it reached a key, or a connection; read; empty for not-recorded
-	// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
-	Operation string `protobuf:"bytes,61,opt,name=operation,proto3" json:"operation,omitempty"` // action without the prefix "key."; use action
-	// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
-	Role string `protobuf:"bytes,62,opt,name=role,proto3" json:"role,omitempty"` // the ROLE in principal; use principal
-	// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
-	Name string `protobuf:"bytes,10,opt,name=name,proto3" json:"name,omitempty"` // the NAME in principal; use principal
-	// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
-	Serial        string `protobuf:"bytes,63,opt,name=serial,proto3" json:"serial,omitempty"` // the same as credential; use credential
+	Count         uint64                 `protobuf:"varint,22,opt,name=count,proto3" json:"count,omitempty"`
+	Since         *timestamppb.Timestamp `protobuf:"bytes,23,opt,name=since,proto3" json:"since,omitempty"` // of a summary: the time of its first use
+	Kind          string                 `protobuf:"bytes,60,opt,name=kind,proto3" json:"kind,omitempty"`   // use: a key use; request: a request refused before it reached a key, or a connection; read; empty for not-recorded
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Use) Reset() {
 	*x = Use{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21393,7 +21451,7 @@ func (x *Use) String() string {
 func (*Use) ProtoMessage() {}
 
 func (x *Use) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[255]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21406,7 +21464,7 @@ func (x *Use) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Use.ProtoReflect.Descriptor instead.
 func (*Use) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{255}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *Use) GetNode() string {
@@ -21570,38 +21628,6 @@ func (x *Use) GetKind() string {
 	return ""
 }
 
-// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
-func (x *Use) GetOperation() string {
-	if x != nil {
-		return x.Operation
-	}
-	return ""
-}
-
-// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
-func (x *Use) GetRole() string {
-	if x != nil {
-		return x.Role
-	}
-	return ""
-}
-
-// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
-func (x *Use) GetName() string {
-	if x != nil {
-		return x.Name
-	}
-	return ""
-}
-
-// Deprecated: Marked as deprecated in transport/vaultpb/vault.proto.
-func (x *Use) GetSerial() string {
-	if x != nil {
-		return x.Serial
-	}
-	return ""
-}
-
 type TreeHeadsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -21610,7 +21636,7 @@ type TreeHeadsRequest struct {
 
 func (x *TreeHeadsRequest) Reset() {
 	*x = TreeHeadsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21622,7 +21648,7 @@ func (x *TreeHeadsRequest) String() string {
 func (*TreeHeadsRequest) ProtoMessage() {}
 
 func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[256]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21635,7 +21661,7 @@ func (x *TreeHeadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsRequest.ProtoReflect.Descriptor instead.
 func (*TreeHeadsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{256}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
 }
 
 type TreeHeadsReply struct {
@@ -21648,7 +21674,7 @@ type TreeHeadsReply struct {
 
 func (x *TreeHeadsReply) Reset() {
 	*x = TreeHeadsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21660,7 +21686,7 @@ func (x *TreeHeadsReply) String() string {
 func (*TreeHeadsReply) ProtoMessage() {}
 
 func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[257]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21673,7 +21699,7 @@ func (x *TreeHeadsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHeadsReply.ProtoReflect.Descriptor instead.
 func (*TreeHeadsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{257}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
 }
 
 func (x *TreeHeadsReply) GetHeads() []*TreeHead {
@@ -21704,7 +21730,7 @@ type TreeHead struct {
 
 func (x *TreeHead) Reset() {
 	*x = TreeHead{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21716,7 +21742,7 @@ func (x *TreeHead) String() string {
 func (*TreeHead) ProtoMessage() {}
 
 func (x *TreeHead) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[258]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21729,7 +21755,7 @@ func (x *TreeHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeHead.ProtoReflect.Descriptor instead.
 func (*TreeHead) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{258}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
 }
 
 func (x *TreeHead) GetNode() string {
@@ -21783,7 +21809,7 @@ type GetCheckpointRequest struct {
 
 func (x *GetCheckpointRequest) Reset() {
 	*x = GetCheckpointRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21795,7 +21821,7 @@ func (x *GetCheckpointRequest) String() string {
 func (*GetCheckpointRequest) ProtoMessage() {}
 
 func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[259]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21808,7 +21834,7 @@ func (x *GetCheckpointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCheckpointRequest.ProtoReflect.Descriptor instead.
 func (*GetCheckpointRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{259}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
 }
 
 func (x *GetCheckpointRequest) GetFrom() uint64 {
@@ -21835,7 +21861,7 @@ type CheckpointReply struct {
 
 func (x *CheckpointReply) Reset() {
 	*x = CheckpointReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21847,7 +21873,7 @@ func (x *CheckpointReply) String() string {
 func (*CheckpointReply) ProtoMessage() {}
 
 func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[260]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21860,7 +21886,7 @@ func (x *CheckpointReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointReply.ProtoReflect.Descriptor instead.
 func (*CheckpointReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{260}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
 }
 
 func (x *CheckpointReply) GetNote() string {
@@ -21931,7 +21957,7 @@ type ProveKeyRequest struct {
 
 func (x *ProveKeyRequest) Reset() {
 	*x = ProveKeyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -21943,7 +21969,7 @@ func (x *ProveKeyRequest) String() string {
 func (*ProveKeyRequest) ProtoMessage() {}
 
 func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[261]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -21956,7 +21982,7 @@ func (x *ProveKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyRequest.ProtoReflect.Descriptor instead.
 func (*ProveKeyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{261}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
 }
 
 func (x *ProveKeyRequest) GetName() string {
@@ -22002,7 +22028,7 @@ type ProveKeyReply struct {
 
 func (x *ProveKeyReply) Reset() {
 	*x = ProveKeyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22014,7 +22040,7 @@ func (x *ProveKeyReply) String() string {
 func (*ProveKeyReply) ProtoMessage() {}
 
 func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[262]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22027,7 +22053,7 @@ func (x *ProveKeyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveKeyReply.ProtoReflect.Descriptor instead.
 func (*ProveKeyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{262}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
 }
 
 func (x *ProveKeyReply) GetCheckpoint() *CheckpointReply {
@@ -22076,7 +22102,7 @@ type ProveEventsRequest struct {
 
 func (x *ProveEventsRequest) Reset() {
 	*x = ProveEventsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22088,7 +22114,7 @@ func (x *ProveEventsRequest) String() string {
 func (*ProveEventsRequest) ProtoMessage() {}
 
 func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[263]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22101,7 +22127,7 @@ func (x *ProveEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsRequest.ProtoReflect.Descriptor instead.
 func (*ProveEventsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{263}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
 }
 
 func (x *ProveEventsRequest) GetLeaves() []uint64 {
@@ -22136,7 +22162,7 @@ type ProveEventsReply struct {
 
 func (x *ProveEventsReply) Reset() {
 	*x = ProveEventsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22148,7 +22174,7 @@ func (x *ProveEventsReply) String() string {
 func (*ProveEventsReply) ProtoMessage() {}
 
 func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[264]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22161,7 +22187,7 @@ func (x *ProveEventsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProveEventsReply.ProtoReflect.Descriptor instead.
 func (*ProveEventsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{264}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
 }
 
 func (x *ProveEventsReply) GetCheckpoint() *CheckpointReply {
@@ -22196,7 +22222,7 @@ type ProvenRecord struct {
 
 func (x *ProvenRecord) Reset() {
 	*x = ProvenRecord{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22208,7 +22234,7 @@ func (x *ProvenRecord) String() string {
 func (*ProvenRecord) ProtoMessage() {}
 
 func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[265]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22221,7 +22247,7 @@ func (x *ProvenRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProvenRecord.ProtoReflect.Descriptor instead.
 func (*ProvenRecord) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{265}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
 }
 
 func (x *ProvenRecord) GetLeaf() uint64 {
@@ -22266,7 +22292,7 @@ type WalletRules struct {
 
 func (x *WalletRules) Reset() {
 	*x = WalletRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22278,7 +22304,7 @@ func (x *WalletRules) String() string {
 func (*WalletRules) ProtoMessage() {}
 
 func (x *WalletRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[266]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22291,7 +22317,7 @@ func (x *WalletRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletRules.ProtoReflect.Descriptor instead.
 func (*WalletRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{266}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
 }
 
 func (x *WalletRules) GetPeriod() *durationpb.Duration {
@@ -22375,7 +22401,7 @@ type WalletApprovers struct {
 
 func (x *WalletApprovers) Reset() {
 	*x = WalletApprovers{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22387,7 +22413,7 @@ func (x *WalletApprovers) String() string {
 func (*WalletApprovers) ProtoMessage() {}
 
 func (x *WalletApprovers) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[267]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22400,7 +22426,7 @@ func (x *WalletApprovers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletApprovers.ProtoReflect.Descriptor instead.
 func (*WalletApprovers) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{267}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
 }
 
 func (x *WalletApprovers) GetGroup() string {
@@ -22443,7 +22469,7 @@ type ChainRules struct {
 
 func (x *ChainRules) Reset() {
 	*x = ChainRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22455,7 +22481,7 @@ func (x *ChainRules) String() string {
 func (*ChainRules) ProtoMessage() {}
 
 func (x *ChainRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[268]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22468,7 +22494,7 @@ func (x *ChainRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainRules.ProtoReflect.Descriptor instead.
 func (*ChainRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{268}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
 }
 
 func (x *ChainRules) GetChainId() uint64 {
@@ -22559,7 +22585,7 @@ type FeeRules struct {
 
 func (x *FeeRules) Reset() {
 	*x = FeeRules{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22571,7 +22597,7 @@ func (x *FeeRules) String() string {
 func (*FeeRules) ProtoMessage() {}
 
 func (x *FeeRules) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[269]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22584,7 +22610,7 @@ func (x *FeeRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeeRules.ProtoReflect.Descriptor instead.
 func (*FeeRules) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{269}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
 }
 
 func (x *FeeRules) GetPerTransaction() string {
@@ -22620,7 +22646,7 @@ type WalletToken struct {
 
 func (x *WalletToken) Reset() {
 	*x = WalletToken{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22632,7 +22658,7 @@ func (x *WalletToken) String() string {
 func (*WalletToken) ProtoMessage() {}
 
 func (x *WalletToken) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[270]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22645,7 +22671,7 @@ func (x *WalletToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletToken.ProtoReflect.Descriptor instead.
 func (*WalletToken) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{270}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
 }
 
 func (x *WalletToken) GetSymbol() string {
@@ -22690,7 +22716,7 @@ type WalletLimit struct {
 
 func (x *WalletLimit) Reset() {
 	*x = WalletLimit{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22702,7 +22728,7 @@ func (x *WalletLimit) String() string {
 func (*WalletLimit) ProtoMessage() {}
 
 func (x *WalletLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[271]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22715,7 +22741,7 @@ func (x *WalletLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletLimit.ProtoReflect.Descriptor instead.
 func (*WalletLimit) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{271}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
 }
 
 func (x *WalletLimit) GetAsset() string {
@@ -22807,7 +22833,7 @@ type CallRule struct {
 
 func (x *CallRule) Reset() {
 	*x = CallRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22819,7 +22845,7 @@ func (x *CallRule) String() string {
 func (*CallRule) ProtoMessage() {}
 
 func (x *CallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[272]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22832,7 +22858,7 @@ func (x *CallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRule.ProtoReflect.Descriptor instead.
 func (*CallRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{272}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
 }
 
 func (x *CallRule) GetContract() string {
@@ -22868,7 +22894,7 @@ type TypedDataRule struct {
 
 func (x *TypedDataRule) Reset() {
 	*x = TypedDataRule{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22880,7 +22906,7 @@ func (x *TypedDataRule) String() string {
 func (*TypedDataRule) ProtoMessage() {}
 
 func (x *TypedDataRule) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[273]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22893,7 +22919,7 @@ func (x *TypedDataRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypedDataRule.ProtoReflect.Descriptor instead.
 func (*TypedDataRule) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{273}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
 }
 
 func (x *TypedDataRule) GetContract() string {
@@ -22941,7 +22967,7 @@ type Wallet struct {
 
 func (x *Wallet) Reset() {
 	*x = Wallet{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -22953,7 +22979,7 @@ func (x *Wallet) String() string {
 func (*Wallet) ProtoMessage() {}
 
 func (x *Wallet) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[274]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -22966,7 +22992,7 @@ func (x *Wallet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wallet.ProtoReflect.Descriptor instead.
 func (*Wallet) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{274}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
 }
 
 func (x *Wallet) GetName() string {
@@ -23097,7 +23123,7 @@ type LimitUse struct {
 
 func (x *LimitUse) Reset() {
 	*x = LimitUse{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23109,7 +23135,7 @@ func (x *LimitUse) String() string {
 func (*LimitUse) ProtoMessage() {}
 
 func (x *LimitUse) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[275]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23122,7 +23148,7 @@ func (x *LimitUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitUse.ProtoReflect.Descriptor instead.
 func (*LimitUse) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{275}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
 }
 
 func (x *LimitUse) GetChainId() uint64 {
@@ -23197,7 +23223,7 @@ type CreateWalletRequest struct {
 
 func (x *CreateWalletRequest) Reset() {
 	*x = CreateWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23209,7 +23235,7 @@ func (x *CreateWalletRequest) String() string {
 func (*CreateWalletRequest) ProtoMessage() {}
 
 func (x *CreateWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[276]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23222,7 +23248,7 @@ func (x *CreateWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateWalletRequest.ProtoReflect.Descriptor instead.
 func (*CreateWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{276}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
 }
 
 func (x *CreateWalletRequest) GetRequestId() string {
@@ -23327,7 +23353,7 @@ type WalletReply struct {
 
 func (x *WalletReply) Reset() {
 	*x = WalletReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23339,7 +23365,7 @@ func (x *WalletReply) String() string {
 func (*WalletReply) ProtoMessage() {}
 
 func (x *WalletReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[277]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23352,7 +23378,7 @@ func (x *WalletReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletReply.ProtoReflect.Descriptor instead.
 func (*WalletReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{277}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
 }
 
 func (x *WalletReply) GetWallet() *Wallet {
@@ -23385,7 +23411,7 @@ type GetWalletRequest struct {
 
 func (x *GetWalletRequest) Reset() {
 	*x = GetWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23397,7 +23423,7 @@ func (x *GetWalletRequest) String() string {
 func (*GetWalletRequest) ProtoMessage() {}
 
 func (x *GetWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[278]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23410,7 +23436,7 @@ func (x *GetWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWalletRequest.ProtoReflect.Descriptor instead.
 func (*GetWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{278}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
 }
 
 func (x *GetWalletRequest) GetName() string {
@@ -23431,7 +23457,7 @@ type ListWalletsRequest struct {
 
 func (x *ListWalletsRequest) Reset() {
 	*x = ListWalletsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23443,7 +23469,7 @@ func (x *ListWalletsRequest) String() string {
 func (*ListWalletsRequest) ProtoMessage() {}
 
 func (x *ListWalletsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[279]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23456,7 +23482,7 @@ func (x *ListWalletsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWalletsRequest.ProtoReflect.Descriptor instead.
 func (*ListWalletsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{279}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
 }
 
 func (x *ListWalletsRequest) GetPageSize() int32 {
@@ -23491,7 +23517,7 @@ type ListWalletsReply struct {
 
 func (x *ListWalletsReply) Reset() {
 	*x = ListWalletsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23503,7 +23529,7 @@ func (x *ListWalletsReply) String() string {
 func (*ListWalletsReply) ProtoMessage() {}
 
 func (x *ListWalletsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[280]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23516,7 +23542,7 @@ func (x *ListWalletsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWalletsReply.ProtoReflect.Descriptor instead.
 func (*ListWalletsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{280}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
 }
 
 func (x *ListWalletsReply) GetItems() []*Wallet {
@@ -23550,7 +23576,7 @@ type GetWalletAddressRequest struct {
 
 func (x *GetWalletAddressRequest) Reset() {
 	*x = GetWalletAddressRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23562,7 +23588,7 @@ func (x *GetWalletAddressRequest) String() string {
 func (*GetWalletAddressRequest) ProtoMessage() {}
 
 func (x *GetWalletAddressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[281]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23575,7 +23601,7 @@ func (x *GetWalletAddressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWalletAddressRequest.ProtoReflect.Descriptor instead.
 func (*GetWalletAddressRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{281}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
 }
 
 func (x *GetWalletAddressRequest) GetName() string {
@@ -23607,7 +23633,7 @@ type WalletAddressReply struct {
 
 func (x *WalletAddressReply) Reset() {
 	*x = WalletAddressReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23619,7 +23645,7 @@ func (x *WalletAddressReply) String() string {
 func (*WalletAddressReply) ProtoMessage() {}
 
 func (x *WalletAddressReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[282]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23632,7 +23658,7 @@ func (x *WalletAddressReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletAddressReply.ProtoReflect.Descriptor instead.
 func (*WalletAddressReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{282}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
 }
 
 func (x *WalletAddressReply) GetAddress() string {
@@ -23696,7 +23722,7 @@ type SetWalletRulesRequest struct {
 
 func (x *SetWalletRulesRequest) Reset() {
 	*x = SetWalletRulesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23708,7 +23734,7 @@ func (x *SetWalletRulesRequest) String() string {
 func (*SetWalletRulesRequest) ProtoMessage() {}
 
 func (x *SetWalletRulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[283]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23721,7 +23747,7 @@ func (x *SetWalletRulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWalletRulesRequest.ProtoReflect.Descriptor instead.
 func (*SetWalletRulesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{283}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
 }
 
 func (x *SetWalletRulesRequest) GetRequestId() string {
@@ -23763,7 +23789,7 @@ type ReleaseWalletRequest struct {
 
 func (x *ReleaseWalletRequest) Reset() {
 	*x = ReleaseWalletRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23775,7 +23801,7 @@ func (x *ReleaseWalletRequest) String() string {
 func (*ReleaseWalletRequest) ProtoMessage() {}
 
 func (x *ReleaseWalletRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[284]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23788,7 +23814,7 @@ func (x *ReleaseWalletRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseWalletRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseWalletRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{284}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
 }
 
 func (x *ReleaseWalletRequest) GetRequestId() string {
@@ -23832,7 +23858,7 @@ type ChangeAddressListRequest struct {
 
 func (x *ChangeAddressListRequest) Reset() {
 	*x = ChangeAddressListRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23844,7 +23870,7 @@ func (x *ChangeAddressListRequest) String() string {
 func (*ChangeAddressListRequest) ProtoMessage() {}
 
 func (x *ChangeAddressListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[285]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23857,7 +23883,7 @@ func (x *ChangeAddressListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAddressListRequest.ProtoReflect.Descriptor instead.
 func (*ChangeAddressListRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{285}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
 }
 
 func (x *ChangeAddressListRequest) GetRequestId() string {
@@ -23942,7 +23968,7 @@ type GetAddressListsRequest struct {
 
 func (x *GetAddressListsRequest) Reset() {
 	*x = GetAddressListsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -23954,7 +23980,7 @@ func (x *GetAddressListsRequest) String() string {
 func (*GetAddressListsRequest) ProtoMessage() {}
 
 func (x *GetAddressListsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[286]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -23967,7 +23993,7 @@ func (x *GetAddressListsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAddressListsRequest.ProtoReflect.Descriptor instead.
 func (*GetAddressListsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{286}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
 }
 
 func (x *GetAddressListsRequest) GetName() string {
@@ -24010,7 +24036,7 @@ type AddressListsReply struct {
 
 func (x *AddressListsReply) Reset() {
 	*x = AddressListsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24022,7 +24048,7 @@ func (x *AddressListsReply) String() string {
 func (*AddressListsReply) ProtoMessage() {}
 
 func (x *AddressListsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[287]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24035,7 +24061,7 @@ func (x *AddressListsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressListsReply.ProtoReflect.Descriptor instead.
 func (*AddressListsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{287}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
 }
 
 func (x *AddressListsReply) GetLists() []*AddressList {
@@ -24081,7 +24107,7 @@ type AddressList struct {
 
 func (x *AddressList) Reset() {
 	*x = AddressList{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24093,7 +24119,7 @@ func (x *AddressList) String() string {
 func (*AddressList) ProtoMessage() {}
 
 func (x *AddressList) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[288]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24106,7 +24132,7 @@ func (x *AddressList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressList.ProtoReflect.Descriptor instead.
 func (*AddressList) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{288}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
 }
 
 func (x *AddressList) GetName() string {
@@ -24170,7 +24196,7 @@ type SetWalletRescueRequest struct {
 
 func (x *SetWalletRescueRequest) Reset() {
 	*x = SetWalletRescueRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24182,7 +24208,7 @@ func (x *SetWalletRescueRequest) String() string {
 func (*SetWalletRescueRequest) ProtoMessage() {}
 
 func (x *SetWalletRescueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[289]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24195,7 +24221,7 @@ func (x *SetWalletRescueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWalletRescueRequest.ProtoReflect.Descriptor instead.
 func (*SetWalletRescueRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{289}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
 }
 
 func (x *SetWalletRescueRequest) GetRequestId() string {
@@ -24242,7 +24268,7 @@ type WalletRescue struct {
 
 func (x *WalletRescue) Reset() {
 	*x = WalletRescue{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24254,7 +24280,7 @@ func (x *WalletRescue) String() string {
 func (*WalletRescue) ProtoMessage() {}
 
 func (x *WalletRescue) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[290]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24267,7 +24293,7 @@ func (x *WalletRescue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletRescue.ProtoReflect.Descriptor instead.
 func (*WalletRescue) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{290}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
 }
 
 func (x *WalletRescue) GetBy() string {
@@ -24331,7 +24357,7 @@ type RescueBudget struct {
 
 func (x *RescueBudget) Reset() {
 	*x = RescueBudget{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24343,7 +24369,7 @@ func (x *RescueBudget) String() string {
 func (*RescueBudget) ProtoMessage() {}
 
 func (x *RescueBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[291]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24356,7 +24382,7 @@ func (x *RescueBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescueBudget.ProtoReflect.Descriptor instead.
 func (*RescueBudget) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{291}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
 }
 
 func (x *RescueBudget) GetChainId() uint64 {
@@ -24392,7 +24418,7 @@ type RescueCall struct {
 
 func (x *RescueCall) Reset() {
 	*x = RescueCall{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24404,7 +24430,7 @@ func (x *RescueCall) String() string {
 func (*RescueCall) ProtoMessage() {}
 
 func (x *RescueCall) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[292]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24417,7 +24443,7 @@ func (x *RescueCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RescueCall.ProtoReflect.Descriptor instead.
 func (*RescueCall) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{292}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
 }
 
 func (x *RescueCall) GetChainId() uint64 {
@@ -24450,7 +24476,7 @@ type ConfirmWalletBackupRequest struct {
 
 func (x *ConfirmWalletBackupRequest) Reset() {
 	*x = ConfirmWalletBackupRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24462,7 +24488,7 @@ func (x *ConfirmWalletBackupRequest) String() string {
 func (*ConfirmWalletBackupRequest) ProtoMessage() {}
 
 func (x *ConfirmWalletBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[293]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24475,7 +24501,7 @@ func (x *ConfirmWalletBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmWalletBackupRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{293}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
 }
 
 func (x *ConfirmWalletBackupRequest) GetBackupIndex() uint64 {
@@ -24494,7 +24520,7 @@ type ConfirmWalletBackupReply struct {
 
 func (x *ConfirmWalletBackupReply) Reset() {
 	*x = ConfirmWalletBackupReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24506,7 +24532,7 @@ func (x *ConfirmWalletBackupReply) String() string {
 func (*ConfirmWalletBackupReply) ProtoMessage() {}
 
 func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[294]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24519,7 +24545,7 @@ func (x *ConfirmWalletBackupReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmWalletBackupReply.ProtoReflect.Descriptor instead.
 func (*ConfirmWalletBackupReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{294}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
 }
 
 func (x *ConfirmWalletBackupReply) GetIndex() uint64 {
@@ -24543,7 +24569,7 @@ type SignTransactionRequest struct {
 	ToPath        string          `protobuf:"bytes,8,opt,name=to_path,json=toPath,proto3" json:"to_path,omitempty"`          // Ethereum, Tron: the recipient's path, if it is one of the wallet's own addresses
 	Confirmation  *Confirmation   `protobuf:"bytes,9,opt,name=confirmation,proto3" json:"confirmation,omitempty"`            // for a limit with confirmed_by
 	Withdrawals   []*Confirmation `protobuf:"bytes,20,rep,name=withdrawals,proto3" json:"withdrawals,omitempty"`             // one for each payment of a batch, in place of confirmation
-	Reason        string          `protobuf:"bytes,40,opt,name=reason,proto3" json:"reason,omitempty"`                       // shown to approvers if the transfer needs them; a request keeps its first reason. It needs feature level 3.
+	Reason        string          `protobuf:"bytes,40,opt,name=reason,proto3" json:"reason,omitempty"`                       // shown to approvers if the transfer needs them; a request keeps its first reason.
 	Recipients    []string        `protobuf:"bytes,110,rep,name=recipients,proto3" json:"recipients,omitempty"`              // Solana: the owners of the token accounts that it pays, which are checked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -24551,7 +24577,7 @@ type SignTransactionRequest struct {
 
 func (x *SignTransactionRequest) Reset() {
 	*x = SignTransactionRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24563,7 +24589,7 @@ func (x *SignTransactionRequest) String() string {
 func (*SignTransactionRequest) ProtoMessage() {}
 
 func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[295]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24576,7 +24602,7 @@ func (x *SignTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTransactionRequest.ProtoReflect.Descriptor instead.
 func (*SignTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{295}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
 }
 
 func (x *SignTransactionRequest) GetName() string {
@@ -24677,7 +24703,7 @@ type Confirmation struct {
 
 func (x *Confirmation) Reset() {
 	*x = Confirmation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24689,7 +24715,7 @@ func (x *Confirmation) String() string {
 func (*Confirmation) ProtoMessage() {}
 
 func (x *Confirmation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[296]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24702,7 +24728,7 @@ func (x *Confirmation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Confirmation.ProtoReflect.Descriptor instead.
 func (*Confirmation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{296}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{297}
 }
 
 func (x *Confirmation) GetWithdrawalId() string {
@@ -24756,7 +24782,7 @@ type SignTransactionReply struct {
 
 func (x *SignTransactionReply) Reset() {
 	*x = SignTransactionReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24768,7 +24794,7 @@ func (x *SignTransactionReply) String() string {
 func (*SignTransactionReply) ProtoMessage() {}
 
 func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[297]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24781,7 +24807,7 @@ func (x *SignTransactionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignTransactionReply.ProtoReflect.Descriptor instead.
 func (*SignTransactionReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{297}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{298}
 }
 
 func (x *SignTransactionReply) GetTransaction() []byte {
@@ -24860,7 +24886,7 @@ type CheckTransactionReply struct {
 
 func (x *CheckTransactionReply) Reset() {
 	*x = CheckTransactionReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24872,7 +24898,7 @@ func (x *CheckTransactionReply) String() string {
 func (*CheckTransactionReply) ProtoMessage() {}
 
 func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[298]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -24885,7 +24911,7 @@ func (x *CheckTransactionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckTransactionReply.ProtoReflect.Descriptor instead.
 func (*CheckTransactionReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{298}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{299}
 }
 
 func (x *CheckTransactionReply) GetDecision() string {
@@ -24977,14 +25003,14 @@ type WalletHistoryRequest struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	PageSize      int32                  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	NewestFirst   bool                   `protobuf:"varint,40,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"` // archived is then on the last page; a node of release 0.3 or earlier ignores this
+	NewestFirst   bool                   `protobuf:"varint,40,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"` // archived is then on the last page
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WalletHistoryRequest) Reset() {
 	*x = WalletHistoryRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -24996,7 +25022,7 @@ func (x *WalletHistoryRequest) String() string {
 func (*WalletHistoryRequest) ProtoMessage() {}
 
 func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[299]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25009,7 +25035,7 @@ func (x *WalletHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletHistoryRequest.ProtoReflect.Descriptor instead.
 func (*WalletHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{299}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{300}
 }
 
 func (x *WalletHistoryRequest) GetName() string {
@@ -25053,7 +25079,7 @@ type WalletHistoryReply struct {
 
 func (x *WalletHistoryReply) Reset() {
 	*x = WalletHistoryReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25065,7 +25091,7 @@ func (x *WalletHistoryReply) String() string {
 func (*WalletHistoryReply) ProtoMessage() {}
 
 func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[300]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25078,7 +25104,7 @@ func (x *WalletHistoryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletHistoryReply.ProtoReflect.Descriptor instead.
 func (*WalletHistoryReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{300}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{301}
 }
 
 func (x *WalletHistoryReply) GetItems() []*SignedTransaction {
@@ -25147,7 +25173,7 @@ type SignedTransaction struct {
 
 func (x *SignedTransaction) Reset() {
 	*x = SignedTransaction{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25159,7 +25185,7 @@ func (x *SignedTransaction) String() string {
 func (*SignedTransaction) ProtoMessage() {}
 
 func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[301]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25172,7 +25198,7 @@ func (x *SignedTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedTransaction.ProtoReflect.Descriptor instead.
 func (*SignedTransaction) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{301}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{302}
 }
 
 func (x *SignedTransaction) GetTime() *timestamppb.Timestamp {
@@ -25349,7 +25375,7 @@ type WalletCoin struct {
 
 func (x *WalletCoin) Reset() {
 	*x = WalletCoin{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25361,7 +25387,7 @@ func (x *WalletCoin) String() string {
 func (*WalletCoin) ProtoMessage() {}
 
 func (x *WalletCoin) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[302]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25374,7 +25400,7 @@ func (x *WalletCoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletCoin.ProtoReflect.Descriptor instead.
 func (*WalletCoin) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{302}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{303}
 }
 
 func (x *WalletCoin) GetOutpoint() string {
@@ -25419,7 +25445,7 @@ type WalletPayment struct {
 
 func (x *WalletPayment) Reset() {
 	*x = WalletPayment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25431,7 +25457,7 @@ func (x *WalletPayment) String() string {
 func (*WalletPayment) ProtoMessage() {}
 
 func (x *WalletPayment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[303]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25444,7 +25470,7 @@ func (x *WalletPayment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WalletPayment.ProtoReflect.Descriptor instead.
 func (*WalletPayment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{303}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{304}
 }
 
 func (x *WalletPayment) GetAsset() string {
@@ -25508,7 +25534,7 @@ type Allowance struct {
 
 func (x *Allowance) Reset() {
 	*x = Allowance{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25520,7 +25546,7 @@ func (x *Allowance) String() string {
 func (*Allowance) ProtoMessage() {}
 
 func (x *Allowance) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[304]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25533,7 +25559,7 @@ func (x *Allowance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allowance.ProtoReflect.Descriptor instead.
 func (*Allowance) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{304}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{305}
 }
 
 func (x *Allowance) GetChainId() uint64 {
@@ -25627,7 +25653,7 @@ type Issuer struct {
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25639,7 +25665,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[305]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25652,7 +25678,7 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{305}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{306}
 }
 
 func (x *Issuer) GetName() string {
@@ -25762,7 +25788,7 @@ type IssuerRenewal struct {
 
 func (x *IssuerRenewal) Reset() {
 	*x = IssuerRenewal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25774,7 +25800,7 @@ func (x *IssuerRenewal) String() string {
 func (*IssuerRenewal) ProtoMessage() {}
 
 func (x *IssuerRenewal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[306]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25787,7 +25813,7 @@ func (x *IssuerRenewal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerRenewal.ProtoReflect.Descriptor instead.
 func (*IssuerRenewal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{306}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{307}
 }
 
 func (x *IssuerRenewal) GetOwner() string {
@@ -25860,7 +25886,7 @@ type IssuerCertificate struct {
 
 func (x *IssuerCertificate) Reset() {
 	*x = IssuerCertificate{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -25872,7 +25898,7 @@ func (x *IssuerCertificate) String() string {
 func (*IssuerCertificate) ProtoMessage() {}
 
 func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[307]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -25885,7 +25911,7 @@ func (x *IssuerCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerCertificate.ProtoReflect.Descriptor instead.
 func (*IssuerCertificate) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{307}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{308}
 }
 
 func (x *IssuerCertificate) GetVersion() uint32 {
@@ -25996,7 +26022,7 @@ type Template struct {
 
 func (x *Template) Reset() {
 	*x = Template{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26008,7 +26034,7 @@ func (x *Template) String() string {
 func (*Template) ProtoMessage() {}
 
 func (x *Template) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[308]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26021,7 +26047,7 @@ func (x *Template) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Template.ProtoReflect.Descriptor instead.
 func (*Template) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{308}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{309}
 }
 
 func (x *Template) GetName() string {
@@ -26113,7 +26139,7 @@ type Issued struct {
 
 func (x *Issued) Reset() {
 	*x = Issued{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26125,7 +26151,7 @@ func (x *Issued) String() string {
 func (*Issued) ProtoMessage() {}
 
 func (x *Issued) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[309]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26138,7 +26164,7 @@ func (x *Issued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issued.ProtoReflect.Descriptor instead.
 func (*Issued) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{309}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{310}
 }
 
 func (x *Issued) GetSerial() string {
@@ -26222,7 +26248,7 @@ type GetIssuerRequest struct {
 
 func (x *GetIssuerRequest) Reset() {
 	*x = GetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26234,7 +26260,7 @@ func (x *GetIssuerRequest) String() string {
 func (*GetIssuerRequest) ProtoMessage() {}
 
 func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[310]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26247,7 +26273,7 @@ func (x *GetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{310}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{311}
 }
 
 func (x *GetIssuerRequest) GetName() string {
@@ -26281,7 +26307,7 @@ type IssuerReply struct {
 
 func (x *IssuerReply) Reset() {
 	*x = IssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26293,7 +26319,7 @@ func (x *IssuerReply) String() string {
 func (*IssuerReply) ProtoMessage() {}
 
 func (x *IssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[311]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26306,7 +26332,7 @@ func (x *IssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerReply.ProtoReflect.Descriptor instead.
 func (*IssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{311}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{312}
 }
 
 func (x *IssuerReply) GetIssuer() *Issuer {
@@ -26333,7 +26359,7 @@ type ListIssuersRequest struct {
 
 func (x *ListIssuersRequest) Reset() {
 	*x = ListIssuersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26345,7 +26371,7 @@ func (x *ListIssuersRequest) String() string {
 func (*ListIssuersRequest) ProtoMessage() {}
 
 func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[312]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26358,7 +26384,7 @@ func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{312}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{313}
 }
 
 func (x *ListIssuersRequest) GetPageSize() int32 {
@@ -26386,7 +26412,7 @@ type ListIssuersReply struct {
 
 func (x *ListIssuersReply) Reset() {
 	*x = ListIssuersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26398,7 +26424,7 @@ func (x *ListIssuersReply) String() string {
 func (*ListIssuersReply) ProtoMessage() {}
 
 func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[313]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26411,7 +26437,7 @@ func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersReply.ProtoReflect.Descriptor instead.
 func (*ListIssuersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{313}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{314}
 }
 
 func (x *ListIssuersReply) GetItems() []*Issuer {
@@ -26451,7 +26477,7 @@ type CheckIssuerRequest struct {
 
 func (x *CheckIssuerRequest) Reset() {
 	*x = CheckIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26463,7 +26489,7 @@ func (x *CheckIssuerRequest) String() string {
 func (*CheckIssuerRequest) ProtoMessage() {}
 
 func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[314]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26476,7 +26502,7 @@ func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerRequest.ProtoReflect.Descriptor instead.
 func (*CheckIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{314}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{315}
 }
 
 func (x *CheckIssuerRequest) GetName() string {
@@ -26537,7 +26563,7 @@ type CheckIssuerReply struct {
 
 func (x *CheckIssuerReply) Reset() {
 	*x = CheckIssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26549,7 +26575,7 @@ func (x *CheckIssuerReply) String() string {
 func (*CheckIssuerReply) ProtoMessage() {}
 
 func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[315]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26562,7 +26588,7 @@ func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerReply.ProtoReflect.Descriptor instead.
 func (*CheckIssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{315}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{316}
 }
 
 func (x *CheckIssuerReply) GetIndex() uint64 {
@@ -26578,11 +26604,11 @@ type SetIssuerRequest struct {
 	Name      string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Url       *string                `protobuf:"bytes,3,opt,name=url,proto3,oneof" json:"url,omitempty"` // absent: unchanged; empty: stop publishing
 	Chain     string                 `protobuf:"bytes,4,opt,name=chain,proto3" json:"chain,omitempty"`   // PEM: a certificate for a version of the key, and its chain up to the root; empty: none is added
-	// Gives or ends the standing order to renew the CA; absent: unchanged. Send it without url and chain. Needs feature level 5.
+	// Gives or ends the standing order to renew the CA; absent: unchanged. Send it without url and chain.
 	AutoRenew   *bool                `protobuf:"varint,5,opt,name=auto_renew,json=autoRenew,proto3,oneof" json:"auto_renew,omitempty"`
 	RenewalLife *durationpb.Duration `protobuf:"bytes,6,opt,name=renewal_life,json=renewalLife,proto3" json:"renewal_life,omitempty"` // with auto_renew; absent: that of the present order, or of the certificate
 	// With chain: the version publishes its CRL for this long before it issues. It does not wait if no other version can issue in the
-	// meantime. Needs feature level 6.
+	// meantime.
 	PublishBefore *durationpb.Duration `protobuf:"bytes,7,opt,name=publish_before,json=publishBefore,proto3" json:"publish_before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -26590,7 +26616,7 @@ type SetIssuerRequest struct {
 
 func (x *SetIssuerRequest) Reset() {
 	*x = SetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26602,7 +26628,7 @@ func (x *SetIssuerRequest) String() string {
 func (*SetIssuerRequest) ProtoMessage() {}
 
 func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[316]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26615,7 +26641,7 @@ func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{316}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
 }
 
 func (x *SetIssuerRequest) GetRequestId() string {
@@ -26678,7 +26704,7 @@ type SetTemplateRequest struct {
 
 func (x *SetTemplateRequest) Reset() {
 	*x = SetTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26690,7 +26716,7 @@ func (x *SetTemplateRequest) String() string {
 func (*SetTemplateRequest) ProtoMessage() {}
 
 func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[317]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26703,7 +26729,7 @@ func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTemplateRequest.ProtoReflect.Descriptor instead.
 func (*SetTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{317}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
 }
 
 func (x *SetTemplateRequest) GetRequestId() string {
@@ -26738,7 +26764,7 @@ type DeleteTemplateRequest struct {
 
 func (x *DeleteTemplateRequest) Reset() {
 	*x = DeleteTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26750,7 +26776,7 @@ func (x *DeleteTemplateRequest) String() string {
 func (*DeleteTemplateRequest) ProtoMessage() {}
 
 func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[318]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26763,7 +26789,7 @@ func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTemplateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{318}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
 }
 
 func (x *DeleteTemplateRequest) GetRequestId() string {
@@ -26791,14 +26817,14 @@ type RequestCertificateRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Subject        []*Label               `protobuf:"bytes,2,rep,name=subject,proto3" json:"subject,omitempty"`                                      // CN, and attributes such as O, OU, C and DC, which may repeat
-	InheritSubject bool                   `protobuf:"varint,3,opt,name=inherit_subject,json=inheritSubject,proto3" json:"inherit_subject,omitempty"` // derive the subject from the CA's present one, as a renewal does; a node of release 0.6 uses subject
+	InheritSubject bool                   `protobuf:"varint,3,opt,name=inherit_subject,json=inheritSubject,proto3" json:"inherit_subject,omitempty"` // derive the subject from the CA's present one, as a renewal does
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RequestCertificateRequest) Reset() {
 	*x = RequestCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26810,7 +26836,7 @@ func (x *RequestCertificateRequest) String() string {
 func (*RequestCertificateRequest) ProtoMessage() {}
 
 func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[319]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26823,7 +26849,7 @@ func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RequestCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{319}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
 }
 
 func (x *RequestCertificateRequest) GetName() string {
@@ -26858,7 +26884,7 @@ type RequestCertificateReply struct {
 
 func (x *RequestCertificateReply) Reset() {
 	*x = RequestCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26870,7 +26896,7 @@ func (x *RequestCertificateReply) String() string {
 func (*RequestCertificateReply) ProtoMessage() {}
 
 func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[320]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26883,7 +26909,7 @@ func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateReply.ProtoReflect.Descriptor instead.
 func (*RequestCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{320}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
 }
 
 func (x *RequestCertificateReply) GetCsr() string {
@@ -26923,7 +26949,7 @@ type IssueAuthorityRequest struct {
 	Uris       []string               `protobuf:"bytes,20,rep,name=uris,proto3" json:"uris,omitempty"`         // subject alternative names, such as spiffe://example.com
 	// With key: the fields whose values come from that CA's present certificate, as in a renewal. They are subject, life, path_length,
 	// permitted, excluded, usages, policies and uris. A new key version gets the subject with a suffix of its own. If any field is named,
-	// the extensions that have no field are copied too. A node of release 0.6 ignores this list, and uses the fields.
+	// the extensions that have no field are copied too.
 	Inherit       []string `protobuf:"bytes,21,rep,name=inherit,proto3" json:"inherit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -26931,7 +26957,7 @@ type IssueAuthorityRequest struct {
 
 func (x *IssueAuthorityRequest) Reset() {
 	*x = IssueAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -26943,7 +26969,7 @@ func (x *IssueAuthorityRequest) String() string {
 func (*IssueAuthorityRequest) ProtoMessage() {}
 
 func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -26956,7 +26982,7 @@ func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*IssueAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
 }
 
 func (x *IssueAuthorityRequest) GetRequestId() string {
@@ -27067,7 +27093,7 @@ type IssueX509Request struct {
 
 func (x *IssueX509Request) Reset() {
 	*x = IssueX509Request{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27079,7 +27105,7 @@ func (x *IssueX509Request) String() string {
 func (*IssueX509Request) ProtoMessage() {}
 
 func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27092,7 +27118,7 @@ func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueX509Request.ProtoReflect.Descriptor instead.
 func (*IssueX509Request) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
 }
 
 func (x *IssueX509Request) GetRequestId() string {
@@ -27165,7 +27191,7 @@ type IssueSSHRequest struct {
 
 func (x *IssueSSHRequest) Reset() {
 	*x = IssueSSHRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27177,7 +27203,7 @@ func (x *IssueSSHRequest) String() string {
 func (*IssueSSHRequest) ProtoMessage() {}
 
 func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27190,7 +27216,7 @@ func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueSSHRequest.ProtoReflect.Descriptor instead.
 func (*IssueSSHRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
 }
 
 func (x *IssueSSHRequest) GetRequestId() string {
@@ -27248,7 +27274,7 @@ type IssueJWTRequest struct {
 
 func (x *IssueJWTRequest) Reset() {
 	*x = IssueJWTRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27260,7 +27286,7 @@ func (x *IssueJWTRequest) String() string {
 func (*IssueJWTRequest) ProtoMessage() {}
 
 func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27273,7 +27299,7 @@ func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTRequest.ProtoReflect.Descriptor instead.
 func (*IssueJWTRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
 }
 
 func (x *IssueJWTRequest) GetName() string {
@@ -27326,7 +27352,7 @@ type IssueJWTReply struct {
 
 func (x *IssueJWTReply) Reset() {
 	*x = IssueJWTReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27338,7 +27364,7 @@ func (x *IssueJWTReply) String() string {
 func (*IssueJWTReply) ProtoMessage() {}
 
 func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27351,7 +27377,7 @@ func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTReply.ProtoReflect.Descriptor instead.
 func (*IssueJWTReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
 }
 
 func (x *IssueJWTReply) GetToken() string {
@@ -27410,14 +27436,14 @@ type IssuedReply struct {
 	Chain         string                 `protobuf:"bytes,3,opt,name=chain,proto3" json:"chain,omitempty"`             // PEM: the issuer's certificate and its chain, the root last
 	Warning       string                 `protobuf:"bytes,4,opt,name=warning,proto3" json:"warning,omitempty"`
 	Index         uint64                 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
-	Authority     *RevokedAuthority      `protobuf:"bytes,6,opt,name=authority,proto3" json:"authority,omitempty"` // after the revocation of a CA certificate; a node of release 0.6 omits it
+	Authority     *RevokedAuthority      `protobuf:"bytes,6,opt,name=authority,proto3" json:"authority,omitempty"` // after the revocation of a CA certificate
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *IssuedReply) Reset() {
 	*x = IssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27429,7 +27455,7 @@ func (x *IssuedReply) String() string {
 func (*IssuedReply) ProtoMessage() {}
 
 func (x *IssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27442,7 +27468,7 @@ func (x *IssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedReply.ProtoReflect.Descriptor instead.
 func (*IssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
 }
 
 func (x *IssuedReply) GetIssued() *Issued {
@@ -27498,7 +27524,7 @@ type RevokedAuthority struct {
 
 func (x *RevokedAuthority) Reset() {
 	*x = RevokedAuthority{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27510,7 +27536,7 @@ func (x *RevokedAuthority) String() string {
 func (*RevokedAuthority) ProtoMessage() {}
 
 func (x *RevokedAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27523,7 +27549,7 @@ func (x *RevokedAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokedAuthority.ProtoReflect.Descriptor instead.
 func (*RevokedAuthority) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
 }
 
 func (x *RevokedAuthority) GetName() string {
@@ -27550,7 +27576,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27562,7 +27588,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27575,7 +27601,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -27606,7 +27632,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27618,7 +27644,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27631,7 +27657,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -27687,7 +27713,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27699,7 +27725,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27712,7 +27738,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -27757,7 +27783,7 @@ type RevokeIssuedRequest struct {
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27769,7 +27795,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27782,7 +27808,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -27854,7 +27880,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27866,7 +27892,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27879,7 +27905,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -27915,7 +27941,7 @@ type GetPublishedReply struct {
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27927,7 +27953,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27940,7 +27966,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -27986,7 +28012,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27998,7 +28024,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28011,7 +28037,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
 }
 
 func (x *Custodian) GetName() string {
@@ -28067,7 +28093,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28079,7 +28105,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28092,7 +28118,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
 }
 
 func (x *RosterNode) GetId() string {
@@ -28126,7 +28152,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28138,7 +28164,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28151,7 +28177,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -28187,7 +28213,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28199,7 +28225,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28212,7 +28238,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -28307,7 +28333,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28319,7 +28345,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28332,7 +28358,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -28397,7 +28423,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28409,7 +28435,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28422,7 +28448,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -28472,7 +28498,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28484,7 +28510,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28497,7 +28523,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -28538,7 +28564,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28550,7 +28576,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28563,7 +28589,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{342}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -28600,7 +28626,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28612,7 +28638,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28625,7 +28651,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{342}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{343}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -28701,7 +28727,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28713,7 +28739,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28726,7 +28752,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{343}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{344}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -28753,7 +28779,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28765,7 +28791,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28778,7 +28804,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{344}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{345}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -28807,7 +28833,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28819,7 +28845,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28832,7 +28858,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{345}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{346}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -28875,7 +28901,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28887,7 +28913,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28900,7 +28926,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{346}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{347}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -28937,7 +28963,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28949,7 +28975,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28962,7 +28988,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{347}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{348}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -29018,7 +29044,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29030,7 +29056,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29043,7 +29069,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{348}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{349}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -29114,7 +29140,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29126,7 +29152,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29139,7 +29165,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{349}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{350}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -29182,7 +29208,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29194,7 +29220,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29207,7 +29233,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{350}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{351}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -29250,7 +29276,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29262,7 +29288,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29275,7 +29301,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{351}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{352}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -29316,7 +29342,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29328,7 +29354,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29341,7 +29367,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{352}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{353}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -29370,7 +29396,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29382,7 +29408,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29395,7 +29421,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{353}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{354}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -29437,7 +29463,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29449,7 +29475,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29462,7 +29488,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{354}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{355}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -29500,7 +29526,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29512,7 +29538,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29525,7 +29551,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{355}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{356}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -29581,7 +29607,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29593,7 +29619,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29606,7 +29632,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{356}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{357}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -29642,7 +29668,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29654,7 +29680,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29667,7 +29693,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{357}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{358}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -29710,7 +29736,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29722,7 +29748,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29735,7 +29761,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{358}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{359}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -29773,8 +29799,7 @@ type StartAppointmentRequest struct {
 	Csr       []byte                 `protobuf:"bytes,3,opt,name=csr,proto3" json:"csr,omitempty"`    // DER PKCS#10; the private key stays with the new administrator
 	Ttl       *durationpb.Duration   `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`    // lifetime of the certificate; 0: 90 days; at most 398 days
 	Sole      bool                   `protobuf:"varint,5,opt,name=sole,proto3" json:"sole,omitempty"` // revokes the certificates of all other administrators
-	// Instead of name, csr and sole: at most 16 approvers whose certificates have expired, of rules that lack their quorum. Needs feature
-	// level 5.
+	// Instead of name, csr and sole: at most 16 approvers whose certificates have expired, of rules that lack their quorum.
 	Approvers     []*ApproverRequest `protobuf:"bytes,6,rep,name=approvers,proto3" json:"approvers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -29782,7 +29807,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29794,7 +29819,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29807,7 +29832,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{359}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{360}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -29864,7 +29889,7 @@ type ApproverRequest struct {
 
 func (x *ApproverRequest) Reset() {
 	*x = ApproverRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29876,7 +29901,7 @@ func (x *ApproverRequest) String() string {
 func (*ApproverRequest) ProtoMessage() {}
 
 func (x *ApproverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29889,7 +29914,7 @@ func (x *ApproverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproverRequest.ProtoReflect.Descriptor instead.
 func (*ApproverRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{360}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{361}
 }
 
 func (x *ApproverRequest) GetRole() string {
@@ -29924,7 +29949,7 @@ type Reappointment struct {
 
 func (x *Reappointment) Reset() {
 	*x = Reappointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29936,7 +29961,7 @@ func (x *Reappointment) String() string {
 func (*Reappointment) ProtoMessage() {}
 
 func (x *Reappointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29949,7 +29974,7 @@ func (x *Reappointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reappointment.ProtoReflect.Descriptor instead.
 func (*Reappointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{361}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{362}
 }
 
 func (x *Reappointment) GetRecord() *Certificate {
@@ -29978,7 +30003,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29990,7 +30015,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30003,7 +30028,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{362}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{363}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -30048,7 +30073,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30060,7 +30085,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30073,7 +30098,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{363}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{364}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -30128,7 +30153,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30140,7 +30165,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30153,7 +30178,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{364}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{365}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -30179,7 +30204,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30191,7 +30216,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30204,7 +30229,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{365}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{366}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -30224,7 +30249,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[367]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30236,7 +30261,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[367]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30249,7 +30274,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{366}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{367}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -30276,7 +30301,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[367]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[368]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30288,7 +30313,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[367]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[368]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30301,7 +30326,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{367}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{368}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -30345,7 +30370,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[368]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[369]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30357,7 +30382,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[368]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[369]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30370,7 +30395,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{368}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{369}
 }
 
 func (x *Ceremony) GetId() string {
@@ -30519,7 +30544,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[369]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[370]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30531,7 +30556,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[369]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[370]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30544,7 +30569,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{369}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{370}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -30595,7 +30620,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[370]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[371]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30607,7 +30632,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[370]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[371]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30620,7 +30645,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{370}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{371}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -30672,7 +30697,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[371]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[372]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30684,7 +30709,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[371]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[372]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30697,7 +30722,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{371}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{372}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -30752,7 +30777,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[372]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[373]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30764,7 +30789,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[372]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[373]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30777,7 +30802,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{372}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{373}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -30807,7 +30832,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[373]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[374]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30819,7 +30844,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[373]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[374]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30832,7 +30857,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{373}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{374}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -30882,7 +30907,7 @@ type CardOffer struct {
 
 func (x *CardOffer) Reset() {
 	*x = CardOffer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[374]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[375]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30894,7 +30919,7 @@ func (x *CardOffer) String() string {
 func (*CardOffer) ProtoMessage() {}
 
 func (x *CardOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[374]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[375]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30907,7 +30932,7 @@ func (x *CardOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CardOffer.ProtoReflect.Descriptor instead.
 func (*CardOffer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{374}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{375}
 }
 
 func (x *CardOffer) GetTicket() []byte {
@@ -30940,7 +30965,7 @@ type CollectCardsRequest struct {
 
 func (x *CollectCardsRequest) Reset() {
 	*x = CollectCardsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[375]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[376]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30952,7 +30977,7 @@ func (x *CollectCardsRequest) String() string {
 func (*CollectCardsRequest) ProtoMessage() {}
 
 func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[375]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[376]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30965,7 +30990,7 @@ func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsRequest.ProtoReflect.Descriptor instead.
 func (*CollectCardsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{375}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{376}
 }
 
 func (x *CollectCardsRequest) GetTickets() [][]byte {
@@ -30985,7 +31010,7 @@ type CollectCardsReply struct {
 
 func (x *CollectCardsReply) Reset() {
 	*x = CollectCardsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[376]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[377]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30997,7 +31022,7 @@ func (x *CollectCardsReply) String() string {
 func (*CollectCardsReply) ProtoMessage() {}
 
 func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[376]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[377]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31010,7 +31035,7 @@ func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsReply.ProtoReflect.Descriptor instead.
 func (*CollectCardsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{376}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{377}
 }
 
 func (x *CollectCardsReply) GetOffers() []*CardOffer {
@@ -31036,7 +31061,7 @@ type OfferCardRequest struct {
 
 func (x *OfferCardRequest) Reset() {
 	*x = OfferCardRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[377]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[378]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31048,7 +31073,7 @@ func (x *OfferCardRequest) String() string {
 func (*OfferCardRequest) ProtoMessage() {}
 
 func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[377]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[378]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31061,7 +31086,7 @@ func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardRequest.ProtoReflect.Descriptor instead.
 func (*OfferCardRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{377}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{378}
 }
 
 func (x *OfferCardRequest) GetOffer() *CardOffer {
@@ -31083,7 +31108,7 @@ type OfferCardReply struct {
 
 func (x *OfferCardReply) Reset() {
 	*x = OfferCardReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[378]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[379]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31095,7 +31120,7 @@ func (x *OfferCardReply) String() string {
 func (*OfferCardReply) ProtoMessage() {}
 
 func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[378]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[379]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31108,7 +31133,7 @@ func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardReply.ProtoReflect.Descriptor instead.
 func (*OfferCardReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{378}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{379}
 }
 
 func (x *OfferCardReply) GetAccepted() bool {
@@ -31147,7 +31172,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[379]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[380]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31159,7 +31184,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[379]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[380]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31172,7 +31197,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{379}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{380}
 }
 
 type GetRostersReply struct {
@@ -31190,7 +31215,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[380]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[381]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31202,7 +31227,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[380]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[381]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31215,7 +31240,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{380}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{381}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -31272,7 +31297,7 @@ type HybridKey struct {
 
 func (x *HybridKey) Reset() {
 	*x = HybridKey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[381]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[382]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31284,7 +31309,7 @@ func (x *HybridKey) String() string {
 func (*HybridKey) ProtoMessage() {}
 
 func (x *HybridKey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[381]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[382]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31297,7 +31322,7 @@ func (x *HybridKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HybridKey.ProtoReflect.Descriptor instead.
 func (*HybridKey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{381}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{382}
 }
 
 func (x *HybridKey) GetNode() string {
@@ -31330,7 +31355,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[382]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[383]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31342,7 +31367,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[382]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[383]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31355,7 +31380,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{382}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{383}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -31376,7 +31401,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[383]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[384]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31388,7 +31413,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[383]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[384]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31401,7 +31426,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{383}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{384}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -31431,14 +31456,14 @@ type SealMode struct {
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Mode          string                 `protobuf:"bytes,2,opt,name=mode,proto3" json:"mode,omitempty"`           // peers, ceremony or persistent
 	Signature     []byte                 `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"` // ECDSA, ASN.1, with the node's identity key, over the nonce, the cluster and all of the above
-	Hsm           string                 `protobuf:"bytes,4,opt,name=hsm,proto3" json:"hsm,omitempty"`             // the model of its token, from the state of the node that was called; not signed, and empty up to release 0.4
+	Hsm           string                 `protobuf:"bytes,4,opt,name=hsm,proto3" json:"hsm,omitempty"`             // the model of its token, from the state of the node that was called; not signed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SealMode) Reset() {
 	*x = SealMode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[384]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[385]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31450,7 +31475,7 @@ func (x *SealMode) String() string {
 func (*SealMode) ProtoMessage() {}
 
 func (x *SealMode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[384]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[385]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31463,7 +31488,7 @@ func (x *SealMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealMode.ProtoReflect.Descriptor instead.
 func (*SealMode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{384}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{385}
 }
 
 func (x *SealMode) GetNode() string {
@@ -31509,7 +31534,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[385]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[386]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31521,7 +31546,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[385]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[386]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31534,7 +31559,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{385}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{386}
 }
 
 func (x *NodeView) GetNode() string {
@@ -31589,7 +31614,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[386]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[387]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31601,7 +31626,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[386]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[387]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31614,7 +31639,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{386}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{387}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -31647,7 +31672,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[387]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[388]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31659,7 +31684,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[387]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[388]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31672,7 +31697,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{387}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{388}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -32792,7 +32817,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x10\n" +
 	"\x03why\x18\x02 \x01(\tR\x03why\"$\n" +
 	"\fReplicaGroup\x12\x14\n" +
-	"\x05nodes\x18\x01 \x03(\tR\x05nodes\"\x9d\f\n" +
+	"\x05nodes\x18\x01 \x03(\tR\x05nodes\"\xd1\f\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x1e\n" +
@@ -32825,7 +32850,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x0fmaster_exposure\x18! \x01(\tR\x0emasterExposure\x129\n" +
 	"\vmay_decrypt\x18\" \x03(\v2\x18.conclave.vault.v1.GraceR\n" +
 	"mayDecrypt\x120\n" +
-	"\x06alerts\x18F \x03(\v2\x18.conclave.vault.v1.AlertR\x06alerts\x12<\n" +
+	"\x06alerts\x18F \x03(\v2\x18.conclave.vault.v1.AlertR\x06alerts\x122\n" +
+	"\anotices\x18G \x03(\v2\x18.conclave.vault.v1.AlertR\anotices\x12<\n" +
 	"\flease_length\x18P \x01(\v2\x19.google.protobuf.DurationR\vleaseLength\x12B\n" +
 	"\x0frevocation_wait\x18Q \x01(\v2\x19.google.protobuf.DurationR\x0erevocationWait\x12I\n" +
 	"\x13revocation_wait_low\x18R \x01(\v2\x19.google.protobuf.DurationR\x11revocationWaitLow\x12\x18\n" +
@@ -32969,10 +32995,16 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x18RaiseFeatureLevelRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x14\n" +
-	"\x05level\x18\x02 \x01(\rR\x05level\"S\n" +
+	"\x05level\x18\x02 \x01(\rR\x05level\"\x9a\x01\n" +
 	"\x16RaiseFeatureLevelReply\x12#\n" +
 	"\rfeature_level\x18\x01 \x01(\rR\ffeatureLevel\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"|\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12E\n" +
+	"\tpostponed\x18\x03 \x03(\v2'.conclave.vault.v1.PostponedDestructionR\tpostponed\"\x7f\n" +
+	"\x14PostponedDestruction\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\x129\n" +
+	"\n" +
+	"destroy_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tdestroyAt\"|\n" +
 	"\x13ConfirmClockRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12.\n" +
@@ -33742,18 +33774,17 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\boutcomes\x18? \x03(\tR\boutcomes\x12\x14\n" +
 	"\x05reads\x18@ \x01(\bR\x05reads\x12\x18\n" +
 	"\aversion\x18A \x01(\rR\aversion\x12\x18\n" +
-	"\asummary\x18B \x01(\bR\asummary\"\xd6\x01\n" +
-	"\rListUsesReply\x12\x16\n" +
-	"\x04node\x18\x01 \x01(\tB\x02\x18\x01R\x04node\x12,\n" +
+	"\asummary\x18B \x01(\bR\asummary\"\xca\x01\n" +
+	"\rListUsesReply\x12,\n" +
 	"\x05items\x18\x02 \x03(\v2\x16.conclave.vault.v1.UseR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12A\n" +
 	"\n" +
 	"unanswered\x18\x05 \x03(\v2!.conclave.vault.v1.UnansweredNodeR\n" +
-	"unanswered\":\n" +
+	"unansweredJ\x04\b\x01\x10\x02R\x04node\":\n" +
 	"\x0eUnansweredNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error\"\xd9\x05\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\"\xa2\x05\n" +
 	"\x03Use\x12\x12\n" +
 	"\x04node\x18\x10 \x01(\tR\x04node\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12.\n" +
@@ -33780,12 +33811,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\amissing\x18\x15 \x01(\x04R\amissing\x12\x14\n" +
 	"\x05count\x18\x16 \x01(\x04R\x05count\x120\n" +
 	"\x05since\x18\x17 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x12\n" +
-	"\x04kind\x18< \x01(\tR\x04kind\x12 \n" +
-	"\toperation\x18= \x01(\tB\x02\x18\x01R\toperation\x12\x16\n" +
-	"\x04role\x18> \x01(\tB\x02\x18\x01R\x04role\x12\x16\n" +
-	"\x04name\x18\n" +
-	" \x01(\tB\x02\x18\x01R\x04name\x12\x1a\n" +
-	"\x06serial\x18? \x01(\tB\x02\x18\x01R\x06serial\"\x12\n" +
+	"\x04kind\x18< \x01(\tR\x04kindJ\x04\b\n" +
+	"\x10\vJ\x04\b=\x10>J\x04\b>\x10?J\x04\b?\x10@R\x04nameR\toperationR\x04roleR\x06serial\"\x12\n" +
 	"\x10TreeHeadsRequest\"Y\n" +
 	"\x0eTreeHeadsReply\x121\n" +
 	"\x05heads\x18\x01 \x03(\v2\x1b.conclave.vault.v1.TreeHeadR\x05heads\x12\x14\n" +
@@ -34942,7 +34969,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 395)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 396)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                      // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                     // 1: conclave.vault.v1.NodeAction
@@ -35083,305 +35110,306 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*BackupStatus)(nil),                // 136: conclave.vault.v1.BackupStatus
 	(*RaiseFeatureLevelRequest)(nil),    // 137: conclave.vault.v1.RaiseFeatureLevelRequest
 	(*RaiseFeatureLevelReply)(nil),      // 138: conclave.vault.v1.RaiseFeatureLevelReply
-	(*ConfirmClockRequest)(nil),         // 139: conclave.vault.v1.ConfirmClockRequest
-	(*ConfirmClockReply)(nil),           // 140: conclave.vault.v1.ConfirmClockReply
-	(*ListNodesRequest)(nil),            // 141: conclave.vault.v1.ListNodesRequest
-	(*ListNodesReply)(nil),              // 142: conclave.vault.v1.ListNodesReply
-	(*Node)(nil),                        // 143: conclave.vault.v1.Node
-	(*Capability)(nil),                  // 144: conclave.vault.v1.Capability
-	(*Lack)(nil),                        // 145: conclave.vault.v1.Lack
-	(*CreateJoinTokenRequest)(nil),      // 146: conclave.vault.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenReply)(nil),        // 147: conclave.vault.v1.CreateJoinTokenReply
-	(*IssueCertificateRequest)(nil),     // 148: conclave.vault.v1.IssueCertificateRequest
-	(*IssueCertificateReply)(nil),       // 149: conclave.vault.v1.IssueCertificateReply
-	(*GetAuthorityRequest)(nil),         // 150: conclave.vault.v1.GetAuthorityRequest
-	(*ReplaceAuthorityRequest)(nil),     // 151: conclave.vault.v1.ReplaceAuthorityRequest
-	(*AuthorityReply)(nil),              // 152: conclave.vault.v1.AuthorityReply
-	(*RevokeCertificateRequest)(nil),    // 153: conclave.vault.v1.RevokeCertificateRequest
-	(*ListCertificatesRequest)(nil),     // 154: conclave.vault.v1.ListCertificatesRequest
-	(*ListCertificatesReply)(nil),       // 155: conclave.vault.v1.ListCertificatesReply
-	(*CreateTokenRequest)(nil),          // 156: conclave.vault.v1.CreateTokenRequest
-	(*RenewTokenRequest)(nil),           // 157: conclave.vault.v1.RenewTokenRequest
-	(*RevokeTokenRequest)(nil),          // 158: conclave.vault.v1.RevokeTokenRequest
-	(*TokenReply)(nil),                  // 159: conclave.vault.v1.TokenReply
-	(*ListTokensRequest)(nil),           // 160: conclave.vault.v1.ListTokensRequest
-	(*ListTokensReply)(nil),             // 161: conclave.vault.v1.ListTokensReply
-	(*ListOwnCredentialsRequest)(nil),   // 162: conclave.vault.v1.ListOwnCredentialsRequest
-	(*ListOwnCredentialsReply)(nil),     // 163: conclave.vault.v1.ListOwnCredentialsReply
-	(*Token)(nil),                       // 164: conclave.vault.v1.Token
-	(*Certificate)(nil),                 // 165: conclave.vault.v1.Certificate
-	(*ForeignAuthority)(nil),            // 166: conclave.vault.v1.ForeignAuthority
-	(*Denial)(nil),                      // 167: conclave.vault.v1.Denial
-	(*TrustAuthorityRequest)(nil),       // 168: conclave.vault.v1.TrustAuthorityRequest
-	(*DistrustAuthorityRequest)(nil),    // 169: conclave.vault.v1.DistrustAuthorityRequest
-	(*DenyForeignRequest)(nil),          // 170: conclave.vault.v1.DenyForeignRequest
-	(*ListTrustedRequest)(nil),          // 171: conclave.vault.v1.ListTrustedRequest
-	(*ListTrustedReply)(nil),            // 172: conclave.vault.v1.ListTrustedReply
-	(*ChangeNodeRequest)(nil),           // 173: conclave.vault.v1.ChangeNodeRequest
-	(*ChangeNodeReply)(nil),             // 174: conclave.vault.v1.ChangeNodeReply
-	(*SaveBackupRequest)(nil),           // 175: conclave.vault.v1.SaveBackupRequest
-	(*SaveBackupReply)(nil),             // 176: conclave.vault.v1.SaveBackupReply
-	(*SealRequest)(nil),                 // 177: conclave.vault.v1.SealRequest
-	(*Grant)(nil),                       // 178: conclave.vault.v1.Grant
-	(*ChangeGrantsRequest)(nil),         // 179: conclave.vault.v1.ChangeGrantsRequest
-	(*ListGrantsRequest)(nil),           // 180: conclave.vault.v1.ListGrantsRequest
-	(*ListGrantsReply)(nil),             // 181: conclave.vault.v1.ListGrantsReply
-	(*GrantChange)(nil),                 // 182: conclave.vault.v1.GrantChange
-	(*ListGrantChangesReply)(nil),       // 183: conclave.vault.v1.ListGrantChangesReply
-	(*StartReviewRequest)(nil),          // 184: conclave.vault.v1.StartReviewRequest
-	(*DecideReviewRequest)(nil),         // 185: conclave.vault.v1.DecideReviewRequest
-	(*ChangeGroupRequest)(nil),          // 186: conclave.vault.v1.ChangeGroupRequest
-	(*ListGroupsRequest)(nil),           // 187: conclave.vault.v1.ListGroupsRequest
-	(*ListGroupsReply)(nil),             // 188: conclave.vault.v1.ListGroupsReply
-	(*Membership)(nil),                  // 189: conclave.vault.v1.Membership
-	(*ExplainRequest)(nil),              // 190: conclave.vault.v1.ExplainRequest
-	(*ExplainReply)(nil),                // 191: conclave.vault.v1.ExplainReply
-	(*WhoCanRequest)(nil),               // 192: conclave.vault.v1.WhoCanRequest
-	(*WhoCanReply)(nil),                 // 193: conclave.vault.v1.WhoCanReply
-	(*Holder)(nil),                      // 194: conclave.vault.v1.Holder
-	(*ReplayUsesRequest)(nil),           // 195: conclave.vault.v1.ReplayUsesRequest
-	(*ReplayUsesReply)(nil),             // 196: conclave.vault.v1.ReplayUsesReply
-	(*AnalyseIncidentRequest)(nil),      // 197: conclave.vault.v1.AnalyseIncidentRequest
-	(*AnalyseIncidentReply)(nil),        // 198: conclave.vault.v1.AnalyseIncidentReply
-	(*IncidentStep)(nil),                // 199: conclave.vault.v1.IncidentStep
-	(*AnalyseDismissalRequest)(nil),     // 200: conclave.vault.v1.AnalyseDismissalRequest
-	(*AnalyseDismissalReply)(nil),       // 201: conclave.vault.v1.AnalyseDismissalReply
-	(*Remnant)(nil),                     // 202: conclave.vault.v1.Remnant
-	(*UseSum)(nil),                      // 203: conclave.vault.v1.UseSum
-	(*RequireApprovalRequest)(nil),      // 204: conclave.vault.v1.RequireApprovalRequest
-	(*ListApprovalsRequest)(nil),        // 205: conclave.vault.v1.ListApprovalsRequest
-	(*ListApprovalsReply)(nil),          // 206: conclave.vault.v1.ListApprovalsReply
-	(*ApprovalRule)(nil),                // 207: conclave.vault.v1.ApprovalRule
-	(*ListRequestsRequest)(nil),         // 208: conclave.vault.v1.ListRequestsRequest
-	(*ListRequestsReply)(nil),           // 209: conclave.vault.v1.ListRequestsReply
-	(*GetRequestRequest)(nil),           // 210: conclave.vault.v1.GetRequestRequest
-	(*RequestReply)(nil),                // 211: conclave.vault.v1.RequestReply
-	(*ChangeRequest)(nil),               // 212: conclave.vault.v1.ChangeRequest
-	(*Quorum)(nil),                      // 213: conclave.vault.v1.Quorum
-	(*Consent)(nil),                     // 214: conclave.vault.v1.Consent
-	(*PasskeyAssertion)(nil),            // 215: conclave.vault.v1.PasskeyAssertion
-	(*Passkey)(nil),                     // 216: conclave.vault.v1.Passkey
-	(*ListPasskeysRequest)(nil),         // 217: conclave.vault.v1.ListPasskeysRequest
-	(*ListPasskeysReply)(nil),           // 218: conclave.vault.v1.ListPasskeysReply
-	(*AddPasskeyRequest)(nil),           // 219: conclave.vault.v1.AddPasskeyRequest
-	(*RevokePasskeysRequest)(nil),       // 220: conclave.vault.v1.RevokePasskeysRequest
-	(*SetPasskeyAddressRequest)(nil),    // 221: conclave.vault.v1.SetPasskeyAddressRequest
-	(*DecideRequestRequest)(nil),        // 222: conclave.vault.v1.DecideRequestRequest
-	(*ExecuteRequestRequest)(nil),       // 223: conclave.vault.v1.ExecuteRequestRequest
-	(*LockdownRequest)(nil),             // 224: conclave.vault.v1.LockdownRequest
-	(*ListLockdownsRequest)(nil),        // 225: conclave.vault.v1.ListLockdownsRequest
-	(*ListLockdownsReply)(nil),          // 226: conclave.vault.v1.ListLockdownsReply
-	(*Lockdown)(nil),                    // 227: conclave.vault.v1.Lockdown
-	(*Provider)(nil),                    // 228: conclave.vault.v1.Provider
-	(*GetProviderRequest)(nil),          // 229: conclave.vault.v1.GetProviderRequest
-	(*GetProviderReply)(nil),            // 230: conclave.vault.v1.GetProviderReply
-	(*RelayLoginRequest)(nil),           // 231: conclave.vault.v1.RelayLoginRequest
-	(*RelayLoginReply)(nil),             // 232: conclave.vault.v1.RelayLoginReply
-	(*GetSelfRequest)(nil),              // 233: conclave.vault.v1.GetSelfRequest
-	(*GetSelfReply)(nil),                // 234: conclave.vault.v1.GetSelfReply
-	(*SecurityKey)(nil),                 // 235: conclave.vault.v1.SecurityKey
-	(*AddSecurityKeyRequest)(nil),       // 236: conclave.vault.v1.AddSecurityKeyRequest
-	(*LoginRequest)(nil),                // 237: conclave.vault.v1.LoginRequest
-	(*ExchangeTokenRequest)(nil),        // 238: conclave.vault.v1.ExchangeTokenRequest
-	(*LoginReply)(nil),                  // 239: conclave.vault.v1.LoginReply
-	(*EnrolFactorRequest)(nil),          // 240: conclave.vault.v1.EnrolFactorRequest
-	(*EnrolFactorReply)(nil),            // 241: conclave.vault.v1.EnrolFactorReply
-	(*VerifyFactorRequest)(nil),         // 242: conclave.vault.v1.VerifyFactorRequest
-	(*VerifyFactorReply)(nil),           // 243: conclave.vault.v1.VerifyFactorReply
-	(*ResetFactorRequest)(nil),          // 244: conclave.vault.v1.ResetFactorRequest
-	(*WatchRequest)(nil),                // 245: conclave.vault.v1.WatchRequest
-	(*WatchReply)(nil),                  // 246: conclave.vault.v1.WatchReply
-	(*LogFloor)(nil),                    // 247: conclave.vault.v1.LogFloor
-	(*ListEventsRequest)(nil),           // 248: conclave.vault.v1.ListEventsRequest
-	(*EventList)(nil),                   // 249: conclave.vault.v1.EventList
-	(*Event)(nil),                       // 250: conclave.vault.v1.Event
-	(*ReadRecordsRequest)(nil),          // 251: conclave.vault.v1.ReadRecordsRequest
-	(*ReadRecordsReply)(nil),            // 252: conclave.vault.v1.ReadRecordsReply
-	(*Record)(nil),                      // 253: conclave.vault.v1.Record
-	(*ListUsesRequest)(nil),             // 254: conclave.vault.v1.ListUsesRequest
-	(*ListUsesReply)(nil),               // 255: conclave.vault.v1.ListUsesReply
-	(*UnansweredNode)(nil),              // 256: conclave.vault.v1.UnansweredNode
-	(*Use)(nil),                         // 257: conclave.vault.v1.Use
-	(*TreeHeadsRequest)(nil),            // 258: conclave.vault.v1.TreeHeadsRequest
-	(*TreeHeadsReply)(nil),              // 259: conclave.vault.v1.TreeHeadsReply
-	(*TreeHead)(nil),                    // 260: conclave.vault.v1.TreeHead
-	(*GetCheckpointRequest)(nil),        // 261: conclave.vault.v1.GetCheckpointRequest
-	(*CheckpointReply)(nil),             // 262: conclave.vault.v1.CheckpointReply
-	(*ProveKeyRequest)(nil),             // 263: conclave.vault.v1.ProveKeyRequest
-	(*ProveKeyReply)(nil),               // 264: conclave.vault.v1.ProveKeyReply
-	(*ProveEventsRequest)(nil),          // 265: conclave.vault.v1.ProveEventsRequest
-	(*ProveEventsReply)(nil),            // 266: conclave.vault.v1.ProveEventsReply
-	(*ProvenRecord)(nil),                // 267: conclave.vault.v1.ProvenRecord
-	(*WalletRules)(nil),                 // 268: conclave.vault.v1.WalletRules
-	(*WalletApprovers)(nil),             // 269: conclave.vault.v1.WalletApprovers
-	(*ChainRules)(nil),                  // 270: conclave.vault.v1.ChainRules
-	(*FeeRules)(nil),                    // 271: conclave.vault.v1.FeeRules
-	(*WalletToken)(nil),                 // 272: conclave.vault.v1.WalletToken
-	(*WalletLimit)(nil),                 // 273: conclave.vault.v1.WalletLimit
-	(*CallRule)(nil),                    // 274: conclave.vault.v1.CallRule
-	(*TypedDataRule)(nil),               // 275: conclave.vault.v1.TypedDataRule
-	(*Wallet)(nil),                      // 276: conclave.vault.v1.Wallet
-	(*LimitUse)(nil),                    // 277: conclave.vault.v1.LimitUse
-	(*CreateWalletRequest)(nil),         // 278: conclave.vault.v1.CreateWalletRequest
-	(*WalletReply)(nil),                 // 279: conclave.vault.v1.WalletReply
-	(*GetWalletRequest)(nil),            // 280: conclave.vault.v1.GetWalletRequest
-	(*ListWalletsRequest)(nil),          // 281: conclave.vault.v1.ListWalletsRequest
-	(*ListWalletsReply)(nil),            // 282: conclave.vault.v1.ListWalletsReply
-	(*GetWalletAddressRequest)(nil),     // 283: conclave.vault.v1.GetWalletAddressRequest
-	(*WalletAddressReply)(nil),          // 284: conclave.vault.v1.WalletAddressReply
-	(*SetWalletRulesRequest)(nil),       // 285: conclave.vault.v1.SetWalletRulesRequest
-	(*ReleaseWalletRequest)(nil),        // 286: conclave.vault.v1.ReleaseWalletRequest
-	(*ChangeAddressListRequest)(nil),    // 287: conclave.vault.v1.ChangeAddressListRequest
-	(*GetAddressListsRequest)(nil),      // 288: conclave.vault.v1.GetAddressListsRequest
-	(*AddressListsReply)(nil),           // 289: conclave.vault.v1.AddressListsReply
-	(*AddressList)(nil),                 // 290: conclave.vault.v1.AddressList
-	(*SetWalletRescueRequest)(nil),      // 291: conclave.vault.v1.SetWalletRescueRequest
-	(*WalletRescue)(nil),                // 292: conclave.vault.v1.WalletRescue
-	(*RescueBudget)(nil),                // 293: conclave.vault.v1.RescueBudget
-	(*RescueCall)(nil),                  // 294: conclave.vault.v1.RescueCall
-	(*ConfirmWalletBackupRequest)(nil),  // 295: conclave.vault.v1.ConfirmWalletBackupRequest
-	(*ConfirmWalletBackupReply)(nil),    // 296: conclave.vault.v1.ConfirmWalletBackupReply
-	(*SignTransactionRequest)(nil),      // 297: conclave.vault.v1.SignTransactionRequest
-	(*Confirmation)(nil),                // 298: conclave.vault.v1.Confirmation
-	(*SignTransactionReply)(nil),        // 299: conclave.vault.v1.SignTransactionReply
-	(*CheckTransactionReply)(nil),       // 300: conclave.vault.v1.CheckTransactionReply
-	(*WalletHistoryRequest)(nil),        // 301: conclave.vault.v1.WalletHistoryRequest
-	(*WalletHistoryReply)(nil),          // 302: conclave.vault.v1.WalletHistoryReply
-	(*SignedTransaction)(nil),           // 303: conclave.vault.v1.SignedTransaction
-	(*WalletCoin)(nil),                  // 304: conclave.vault.v1.WalletCoin
-	(*WalletPayment)(nil),               // 305: conclave.vault.v1.WalletPayment
-	(*Allowance)(nil),                   // 306: conclave.vault.v1.Allowance
-	(*Issuer)(nil),                      // 307: conclave.vault.v1.Issuer
-	(*IssuerRenewal)(nil),               // 308: conclave.vault.v1.IssuerRenewal
-	(*IssuerCertificate)(nil),           // 309: conclave.vault.v1.IssuerCertificate
-	(*Template)(nil),                    // 310: conclave.vault.v1.Template
-	(*Issued)(nil),                      // 311: conclave.vault.v1.Issued
-	(*GetIssuerRequest)(nil),            // 312: conclave.vault.v1.GetIssuerRequest
-	(*IssuerReply)(nil),                 // 313: conclave.vault.v1.IssuerReply
-	(*ListIssuersRequest)(nil),          // 314: conclave.vault.v1.ListIssuersRequest
-	(*ListIssuersReply)(nil),            // 315: conclave.vault.v1.ListIssuersReply
-	(*CheckIssuerRequest)(nil),          // 316: conclave.vault.v1.CheckIssuerRequest
-	(*CheckIssuerReply)(nil),            // 317: conclave.vault.v1.CheckIssuerReply
-	(*SetIssuerRequest)(nil),            // 318: conclave.vault.v1.SetIssuerRequest
-	(*SetTemplateRequest)(nil),          // 319: conclave.vault.v1.SetTemplateRequest
-	(*DeleteTemplateRequest)(nil),       // 320: conclave.vault.v1.DeleteTemplateRequest
-	(*RequestCertificateRequest)(nil),   // 321: conclave.vault.v1.RequestCertificateRequest
-	(*RequestCertificateReply)(nil),     // 322: conclave.vault.v1.RequestCertificateReply
-	(*IssueAuthorityRequest)(nil),       // 323: conclave.vault.v1.IssueAuthorityRequest
-	(*IssueX509Request)(nil),            // 324: conclave.vault.v1.IssueX509Request
-	(*IssueSSHRequest)(nil),             // 325: conclave.vault.v1.IssueSSHRequest
-	(*IssueJWTRequest)(nil),             // 326: conclave.vault.v1.IssueJWTRequest
-	(*IssueJWTReply)(nil),               // 327: conclave.vault.v1.IssueJWTReply
-	(*IssuedReply)(nil),                 // 328: conclave.vault.v1.IssuedReply
-	(*RevokedAuthority)(nil),            // 329: conclave.vault.v1.RevokedAuthority
-	(*GetIssuedRequest)(nil),            // 330: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),           // 331: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),             // 332: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),         // 333: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),         // 334: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),           // 335: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                   // 336: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                  // 337: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),             // 338: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                      // 339: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),          // 340: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),              // 341: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),         // 342: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),           // 343: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                    // 344: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),           // 345: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),             // 346: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),                // 347: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),              // 348: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),         // 349: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),        // 350: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),        // 351: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),     // 352: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),          // 353: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),             // 354: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),          // 355: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),            // 356: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),                 // 357: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),        // 358: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),          // 359: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),           // 360: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),     // 361: conclave.vault.v1.StartAppointmentRequest
-	(*ApproverRequest)(nil),             // 362: conclave.vault.v1.ApproverRequest
-	(*Reappointment)(nil),               // 363: conclave.vault.v1.Reappointment
-	(*SignAppointmentRequest)(nil),      // 364: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),                 // 365: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),          // 366: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),       // 367: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),         // 368: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),               // 369: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                    // 370: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),                // 371: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),           // 372: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                        // 373: conclave.vault.v1.Deal
-	(*SealedShare)(nil),                 // 374: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),                // 375: conclave.vault.v1.ShareVerdict
-	(*CardOffer)(nil),                   // 376: conclave.vault.v1.CardOffer
-	(*CollectCardsRequest)(nil),         // 377: conclave.vault.v1.CollectCardsRequest
-	(*CollectCardsReply)(nil),           // 378: conclave.vault.v1.CollectCardsReply
-	(*OfferCardRequest)(nil),            // 379: conclave.vault.v1.OfferCardRequest
-	(*OfferCardReply)(nil),              // 380: conclave.vault.v1.OfferCardReply
-	(*GetRostersRequest)(nil),           // 381: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),             // 382: conclave.vault.v1.GetRostersReply
-	(*HybridKey)(nil),                   // 383: conclave.vault.v1.HybridKey
-	(*GetViewsRequest)(nil),             // 384: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),               // 385: conclave.vault.v1.GetViewsReply
-	(*SealMode)(nil),                    // 386: conclave.vault.v1.SealMode
-	(*NodeView)(nil),                    // 387: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                  // 388: conclave.vault.v1.ViewMember
-	(*Master)(nil),                      // 389: conclave.vault.v1.Master
-	nil,                                 // 390: conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	nil,                                 // 391: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                                 // 392: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                                 // 393: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                                 // 394: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                                 // 395: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                                 // 396: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),       // 397: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 398: google.protobuf.Duration
+	(*PostponedDestruction)(nil),        // 139: conclave.vault.v1.PostponedDestruction
+	(*ConfirmClockRequest)(nil),         // 140: conclave.vault.v1.ConfirmClockRequest
+	(*ConfirmClockReply)(nil),           // 141: conclave.vault.v1.ConfirmClockReply
+	(*ListNodesRequest)(nil),            // 142: conclave.vault.v1.ListNodesRequest
+	(*ListNodesReply)(nil),              // 143: conclave.vault.v1.ListNodesReply
+	(*Node)(nil),                        // 144: conclave.vault.v1.Node
+	(*Capability)(nil),                  // 145: conclave.vault.v1.Capability
+	(*Lack)(nil),                        // 146: conclave.vault.v1.Lack
+	(*CreateJoinTokenRequest)(nil),      // 147: conclave.vault.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenReply)(nil),        // 148: conclave.vault.v1.CreateJoinTokenReply
+	(*IssueCertificateRequest)(nil),     // 149: conclave.vault.v1.IssueCertificateRequest
+	(*IssueCertificateReply)(nil),       // 150: conclave.vault.v1.IssueCertificateReply
+	(*GetAuthorityRequest)(nil),         // 151: conclave.vault.v1.GetAuthorityRequest
+	(*ReplaceAuthorityRequest)(nil),     // 152: conclave.vault.v1.ReplaceAuthorityRequest
+	(*AuthorityReply)(nil),              // 153: conclave.vault.v1.AuthorityReply
+	(*RevokeCertificateRequest)(nil),    // 154: conclave.vault.v1.RevokeCertificateRequest
+	(*ListCertificatesRequest)(nil),     // 155: conclave.vault.v1.ListCertificatesRequest
+	(*ListCertificatesReply)(nil),       // 156: conclave.vault.v1.ListCertificatesReply
+	(*CreateTokenRequest)(nil),          // 157: conclave.vault.v1.CreateTokenRequest
+	(*RenewTokenRequest)(nil),           // 158: conclave.vault.v1.RenewTokenRequest
+	(*RevokeTokenRequest)(nil),          // 159: conclave.vault.v1.RevokeTokenRequest
+	(*TokenReply)(nil),                  // 160: conclave.vault.v1.TokenReply
+	(*ListTokensRequest)(nil),           // 161: conclave.vault.v1.ListTokensRequest
+	(*ListTokensReply)(nil),             // 162: conclave.vault.v1.ListTokensReply
+	(*ListOwnCredentialsRequest)(nil),   // 163: conclave.vault.v1.ListOwnCredentialsRequest
+	(*ListOwnCredentialsReply)(nil),     // 164: conclave.vault.v1.ListOwnCredentialsReply
+	(*Token)(nil),                       // 165: conclave.vault.v1.Token
+	(*Certificate)(nil),                 // 166: conclave.vault.v1.Certificate
+	(*ForeignAuthority)(nil),            // 167: conclave.vault.v1.ForeignAuthority
+	(*Denial)(nil),                      // 168: conclave.vault.v1.Denial
+	(*TrustAuthorityRequest)(nil),       // 169: conclave.vault.v1.TrustAuthorityRequest
+	(*DistrustAuthorityRequest)(nil),    // 170: conclave.vault.v1.DistrustAuthorityRequest
+	(*DenyForeignRequest)(nil),          // 171: conclave.vault.v1.DenyForeignRequest
+	(*ListTrustedRequest)(nil),          // 172: conclave.vault.v1.ListTrustedRequest
+	(*ListTrustedReply)(nil),            // 173: conclave.vault.v1.ListTrustedReply
+	(*ChangeNodeRequest)(nil),           // 174: conclave.vault.v1.ChangeNodeRequest
+	(*ChangeNodeReply)(nil),             // 175: conclave.vault.v1.ChangeNodeReply
+	(*SaveBackupRequest)(nil),           // 176: conclave.vault.v1.SaveBackupRequest
+	(*SaveBackupReply)(nil),             // 177: conclave.vault.v1.SaveBackupReply
+	(*SealRequest)(nil),                 // 178: conclave.vault.v1.SealRequest
+	(*Grant)(nil),                       // 179: conclave.vault.v1.Grant
+	(*ChangeGrantsRequest)(nil),         // 180: conclave.vault.v1.ChangeGrantsRequest
+	(*ListGrantsRequest)(nil),           // 181: conclave.vault.v1.ListGrantsRequest
+	(*ListGrantsReply)(nil),             // 182: conclave.vault.v1.ListGrantsReply
+	(*GrantChange)(nil),                 // 183: conclave.vault.v1.GrantChange
+	(*ListGrantChangesReply)(nil),       // 184: conclave.vault.v1.ListGrantChangesReply
+	(*StartReviewRequest)(nil),          // 185: conclave.vault.v1.StartReviewRequest
+	(*DecideReviewRequest)(nil),         // 186: conclave.vault.v1.DecideReviewRequest
+	(*ChangeGroupRequest)(nil),          // 187: conclave.vault.v1.ChangeGroupRequest
+	(*ListGroupsRequest)(nil),           // 188: conclave.vault.v1.ListGroupsRequest
+	(*ListGroupsReply)(nil),             // 189: conclave.vault.v1.ListGroupsReply
+	(*Membership)(nil),                  // 190: conclave.vault.v1.Membership
+	(*ExplainRequest)(nil),              // 191: conclave.vault.v1.ExplainRequest
+	(*ExplainReply)(nil),                // 192: conclave.vault.v1.ExplainReply
+	(*WhoCanRequest)(nil),               // 193: conclave.vault.v1.WhoCanRequest
+	(*WhoCanReply)(nil),                 // 194: conclave.vault.v1.WhoCanReply
+	(*Holder)(nil),                      // 195: conclave.vault.v1.Holder
+	(*ReplayUsesRequest)(nil),           // 196: conclave.vault.v1.ReplayUsesRequest
+	(*ReplayUsesReply)(nil),             // 197: conclave.vault.v1.ReplayUsesReply
+	(*AnalyseIncidentRequest)(nil),      // 198: conclave.vault.v1.AnalyseIncidentRequest
+	(*AnalyseIncidentReply)(nil),        // 199: conclave.vault.v1.AnalyseIncidentReply
+	(*IncidentStep)(nil),                // 200: conclave.vault.v1.IncidentStep
+	(*AnalyseDismissalRequest)(nil),     // 201: conclave.vault.v1.AnalyseDismissalRequest
+	(*AnalyseDismissalReply)(nil),       // 202: conclave.vault.v1.AnalyseDismissalReply
+	(*Remnant)(nil),                     // 203: conclave.vault.v1.Remnant
+	(*UseSum)(nil),                      // 204: conclave.vault.v1.UseSum
+	(*RequireApprovalRequest)(nil),      // 205: conclave.vault.v1.RequireApprovalRequest
+	(*ListApprovalsRequest)(nil),        // 206: conclave.vault.v1.ListApprovalsRequest
+	(*ListApprovalsReply)(nil),          // 207: conclave.vault.v1.ListApprovalsReply
+	(*ApprovalRule)(nil),                // 208: conclave.vault.v1.ApprovalRule
+	(*ListRequestsRequest)(nil),         // 209: conclave.vault.v1.ListRequestsRequest
+	(*ListRequestsReply)(nil),           // 210: conclave.vault.v1.ListRequestsReply
+	(*GetRequestRequest)(nil),           // 211: conclave.vault.v1.GetRequestRequest
+	(*RequestReply)(nil),                // 212: conclave.vault.v1.RequestReply
+	(*ChangeRequest)(nil),               // 213: conclave.vault.v1.ChangeRequest
+	(*Quorum)(nil),                      // 214: conclave.vault.v1.Quorum
+	(*Consent)(nil),                     // 215: conclave.vault.v1.Consent
+	(*PasskeyAssertion)(nil),            // 216: conclave.vault.v1.PasskeyAssertion
+	(*Passkey)(nil),                     // 217: conclave.vault.v1.Passkey
+	(*ListPasskeysRequest)(nil),         // 218: conclave.vault.v1.ListPasskeysRequest
+	(*ListPasskeysReply)(nil),           // 219: conclave.vault.v1.ListPasskeysReply
+	(*AddPasskeyRequest)(nil),           // 220: conclave.vault.v1.AddPasskeyRequest
+	(*RevokePasskeysRequest)(nil),       // 221: conclave.vault.v1.RevokePasskeysRequest
+	(*SetPasskeyAddressRequest)(nil),    // 222: conclave.vault.v1.SetPasskeyAddressRequest
+	(*DecideRequestRequest)(nil),        // 223: conclave.vault.v1.DecideRequestRequest
+	(*ExecuteRequestRequest)(nil),       // 224: conclave.vault.v1.ExecuteRequestRequest
+	(*LockdownRequest)(nil),             // 225: conclave.vault.v1.LockdownRequest
+	(*ListLockdownsRequest)(nil),        // 226: conclave.vault.v1.ListLockdownsRequest
+	(*ListLockdownsReply)(nil),          // 227: conclave.vault.v1.ListLockdownsReply
+	(*Lockdown)(nil),                    // 228: conclave.vault.v1.Lockdown
+	(*Provider)(nil),                    // 229: conclave.vault.v1.Provider
+	(*GetProviderRequest)(nil),          // 230: conclave.vault.v1.GetProviderRequest
+	(*GetProviderReply)(nil),            // 231: conclave.vault.v1.GetProviderReply
+	(*RelayLoginRequest)(nil),           // 232: conclave.vault.v1.RelayLoginRequest
+	(*RelayLoginReply)(nil),             // 233: conclave.vault.v1.RelayLoginReply
+	(*GetSelfRequest)(nil),              // 234: conclave.vault.v1.GetSelfRequest
+	(*GetSelfReply)(nil),                // 235: conclave.vault.v1.GetSelfReply
+	(*SecurityKey)(nil),                 // 236: conclave.vault.v1.SecurityKey
+	(*AddSecurityKeyRequest)(nil),       // 237: conclave.vault.v1.AddSecurityKeyRequest
+	(*LoginRequest)(nil),                // 238: conclave.vault.v1.LoginRequest
+	(*ExchangeTokenRequest)(nil),        // 239: conclave.vault.v1.ExchangeTokenRequest
+	(*LoginReply)(nil),                  // 240: conclave.vault.v1.LoginReply
+	(*EnrolFactorRequest)(nil),          // 241: conclave.vault.v1.EnrolFactorRequest
+	(*EnrolFactorReply)(nil),            // 242: conclave.vault.v1.EnrolFactorReply
+	(*VerifyFactorRequest)(nil),         // 243: conclave.vault.v1.VerifyFactorRequest
+	(*VerifyFactorReply)(nil),           // 244: conclave.vault.v1.VerifyFactorReply
+	(*ResetFactorRequest)(nil),          // 245: conclave.vault.v1.ResetFactorRequest
+	(*WatchRequest)(nil),                // 246: conclave.vault.v1.WatchRequest
+	(*WatchReply)(nil),                  // 247: conclave.vault.v1.WatchReply
+	(*LogFloor)(nil),                    // 248: conclave.vault.v1.LogFloor
+	(*ListEventsRequest)(nil),           // 249: conclave.vault.v1.ListEventsRequest
+	(*EventList)(nil),                   // 250: conclave.vault.v1.EventList
+	(*Event)(nil),                       // 251: conclave.vault.v1.Event
+	(*ReadRecordsRequest)(nil),          // 252: conclave.vault.v1.ReadRecordsRequest
+	(*ReadRecordsReply)(nil),            // 253: conclave.vault.v1.ReadRecordsReply
+	(*Record)(nil),                      // 254: conclave.vault.v1.Record
+	(*ListUsesRequest)(nil),             // 255: conclave.vault.v1.ListUsesRequest
+	(*ListUsesReply)(nil),               // 256: conclave.vault.v1.ListUsesReply
+	(*UnansweredNode)(nil),              // 257: conclave.vault.v1.UnansweredNode
+	(*Use)(nil),                         // 258: conclave.vault.v1.Use
+	(*TreeHeadsRequest)(nil),            // 259: conclave.vault.v1.TreeHeadsRequest
+	(*TreeHeadsReply)(nil),              // 260: conclave.vault.v1.TreeHeadsReply
+	(*TreeHead)(nil),                    // 261: conclave.vault.v1.TreeHead
+	(*GetCheckpointRequest)(nil),        // 262: conclave.vault.v1.GetCheckpointRequest
+	(*CheckpointReply)(nil),             // 263: conclave.vault.v1.CheckpointReply
+	(*ProveKeyRequest)(nil),             // 264: conclave.vault.v1.ProveKeyRequest
+	(*ProveKeyReply)(nil),               // 265: conclave.vault.v1.ProveKeyReply
+	(*ProveEventsRequest)(nil),          // 266: conclave.vault.v1.ProveEventsRequest
+	(*ProveEventsReply)(nil),            // 267: conclave.vault.v1.ProveEventsReply
+	(*ProvenRecord)(nil),                // 268: conclave.vault.v1.ProvenRecord
+	(*WalletRules)(nil),                 // 269: conclave.vault.v1.WalletRules
+	(*WalletApprovers)(nil),             // 270: conclave.vault.v1.WalletApprovers
+	(*ChainRules)(nil),                  // 271: conclave.vault.v1.ChainRules
+	(*FeeRules)(nil),                    // 272: conclave.vault.v1.FeeRules
+	(*WalletToken)(nil),                 // 273: conclave.vault.v1.WalletToken
+	(*WalletLimit)(nil),                 // 274: conclave.vault.v1.WalletLimit
+	(*CallRule)(nil),                    // 275: conclave.vault.v1.CallRule
+	(*TypedDataRule)(nil),               // 276: conclave.vault.v1.TypedDataRule
+	(*Wallet)(nil),                      // 277: conclave.vault.v1.Wallet
+	(*LimitUse)(nil),                    // 278: conclave.vault.v1.LimitUse
+	(*CreateWalletRequest)(nil),         // 279: conclave.vault.v1.CreateWalletRequest
+	(*WalletReply)(nil),                 // 280: conclave.vault.v1.WalletReply
+	(*GetWalletRequest)(nil),            // 281: conclave.vault.v1.GetWalletRequest
+	(*ListWalletsRequest)(nil),          // 282: conclave.vault.v1.ListWalletsRequest
+	(*ListWalletsReply)(nil),            // 283: conclave.vault.v1.ListWalletsReply
+	(*GetWalletAddressRequest)(nil),     // 284: conclave.vault.v1.GetWalletAddressRequest
+	(*WalletAddressReply)(nil),          // 285: conclave.vault.v1.WalletAddressReply
+	(*SetWalletRulesRequest)(nil),       // 286: conclave.vault.v1.SetWalletRulesRequest
+	(*ReleaseWalletRequest)(nil),        // 287: conclave.vault.v1.ReleaseWalletRequest
+	(*ChangeAddressListRequest)(nil),    // 288: conclave.vault.v1.ChangeAddressListRequest
+	(*GetAddressListsRequest)(nil),      // 289: conclave.vault.v1.GetAddressListsRequest
+	(*AddressListsReply)(nil),           // 290: conclave.vault.v1.AddressListsReply
+	(*AddressList)(nil),                 // 291: conclave.vault.v1.AddressList
+	(*SetWalletRescueRequest)(nil),      // 292: conclave.vault.v1.SetWalletRescueRequest
+	(*WalletRescue)(nil),                // 293: conclave.vault.v1.WalletRescue
+	(*RescueBudget)(nil),                // 294: conclave.vault.v1.RescueBudget
+	(*RescueCall)(nil),                  // 295: conclave.vault.v1.RescueCall
+	(*ConfirmWalletBackupRequest)(nil),  // 296: conclave.vault.v1.ConfirmWalletBackupRequest
+	(*ConfirmWalletBackupReply)(nil),    // 297: conclave.vault.v1.ConfirmWalletBackupReply
+	(*SignTransactionRequest)(nil),      // 298: conclave.vault.v1.SignTransactionRequest
+	(*Confirmation)(nil),                // 299: conclave.vault.v1.Confirmation
+	(*SignTransactionReply)(nil),        // 300: conclave.vault.v1.SignTransactionReply
+	(*CheckTransactionReply)(nil),       // 301: conclave.vault.v1.CheckTransactionReply
+	(*WalletHistoryRequest)(nil),        // 302: conclave.vault.v1.WalletHistoryRequest
+	(*WalletHistoryReply)(nil),          // 303: conclave.vault.v1.WalletHistoryReply
+	(*SignedTransaction)(nil),           // 304: conclave.vault.v1.SignedTransaction
+	(*WalletCoin)(nil),                  // 305: conclave.vault.v1.WalletCoin
+	(*WalletPayment)(nil),               // 306: conclave.vault.v1.WalletPayment
+	(*Allowance)(nil),                   // 307: conclave.vault.v1.Allowance
+	(*Issuer)(nil),                      // 308: conclave.vault.v1.Issuer
+	(*IssuerRenewal)(nil),               // 309: conclave.vault.v1.IssuerRenewal
+	(*IssuerCertificate)(nil),           // 310: conclave.vault.v1.IssuerCertificate
+	(*Template)(nil),                    // 311: conclave.vault.v1.Template
+	(*Issued)(nil),                      // 312: conclave.vault.v1.Issued
+	(*GetIssuerRequest)(nil),            // 313: conclave.vault.v1.GetIssuerRequest
+	(*IssuerReply)(nil),                 // 314: conclave.vault.v1.IssuerReply
+	(*ListIssuersRequest)(nil),          // 315: conclave.vault.v1.ListIssuersRequest
+	(*ListIssuersReply)(nil),            // 316: conclave.vault.v1.ListIssuersReply
+	(*CheckIssuerRequest)(nil),          // 317: conclave.vault.v1.CheckIssuerRequest
+	(*CheckIssuerReply)(nil),            // 318: conclave.vault.v1.CheckIssuerReply
+	(*SetIssuerRequest)(nil),            // 319: conclave.vault.v1.SetIssuerRequest
+	(*SetTemplateRequest)(nil),          // 320: conclave.vault.v1.SetTemplateRequest
+	(*DeleteTemplateRequest)(nil),       // 321: conclave.vault.v1.DeleteTemplateRequest
+	(*RequestCertificateRequest)(nil),   // 322: conclave.vault.v1.RequestCertificateRequest
+	(*RequestCertificateReply)(nil),     // 323: conclave.vault.v1.RequestCertificateReply
+	(*IssueAuthorityRequest)(nil),       // 324: conclave.vault.v1.IssueAuthorityRequest
+	(*IssueX509Request)(nil),            // 325: conclave.vault.v1.IssueX509Request
+	(*IssueSSHRequest)(nil),             // 326: conclave.vault.v1.IssueSSHRequest
+	(*IssueJWTRequest)(nil),             // 327: conclave.vault.v1.IssueJWTRequest
+	(*IssueJWTReply)(nil),               // 328: conclave.vault.v1.IssueJWTReply
+	(*IssuedReply)(nil),                 // 329: conclave.vault.v1.IssuedReply
+	(*RevokedAuthority)(nil),            // 330: conclave.vault.v1.RevokedAuthority
+	(*GetIssuedRequest)(nil),            // 331: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),           // 332: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),             // 333: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),         // 334: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),         // 335: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),           // 336: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                   // 337: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                  // 338: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),             // 339: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                      // 340: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),          // 341: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),              // 342: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),         // 343: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),           // 344: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                    // 345: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),           // 346: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),             // 347: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),                // 348: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),              // 349: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),         // 350: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),        // 351: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),        // 352: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),     // 353: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),          // 354: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),             // 355: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),          // 356: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),            // 357: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),                 // 358: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),        // 359: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),          // 360: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),           // 361: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),     // 362: conclave.vault.v1.StartAppointmentRequest
+	(*ApproverRequest)(nil),             // 363: conclave.vault.v1.ApproverRequest
+	(*Reappointment)(nil),               // 364: conclave.vault.v1.Reappointment
+	(*SignAppointmentRequest)(nil),      // 365: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),                 // 366: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),          // 367: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),       // 368: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),         // 369: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),               // 370: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                    // 371: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),                // 372: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),           // 373: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                        // 374: conclave.vault.v1.Deal
+	(*SealedShare)(nil),                 // 375: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),                // 376: conclave.vault.v1.ShareVerdict
+	(*CardOffer)(nil),                   // 377: conclave.vault.v1.CardOffer
+	(*CollectCardsRequest)(nil),         // 378: conclave.vault.v1.CollectCardsRequest
+	(*CollectCardsReply)(nil),           // 379: conclave.vault.v1.CollectCardsReply
+	(*OfferCardRequest)(nil),            // 380: conclave.vault.v1.OfferCardRequest
+	(*OfferCardReply)(nil),              // 381: conclave.vault.v1.OfferCardReply
+	(*GetRostersRequest)(nil),           // 382: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),             // 383: conclave.vault.v1.GetRostersReply
+	(*HybridKey)(nil),                   // 384: conclave.vault.v1.HybridKey
+	(*GetViewsRequest)(nil),             // 385: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),               // 386: conclave.vault.v1.GetViewsReply
+	(*SealMode)(nil),                    // 387: conclave.vault.v1.SealMode
+	(*NodeView)(nil),                    // 388: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                  // 389: conclave.vault.v1.ViewMember
+	(*Master)(nil),                      // 390: conclave.vault.v1.Master
+	nil,                                 // 391: conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	nil,                                 // 392: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                                 // 393: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                                 // 394: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                                 // 395: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                                 // 396: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                                 // 397: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),       // 398: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 399: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	397, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	397, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	398, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	398, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	41,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	398, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	397, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	399, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	398, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	397, // 7: conclave.vault.v1.KeyCopy.exported_at:type_name -> google.protobuf.Timestamp
-	398, // 8: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	398, // 7: conclave.vault.v1.KeyCopy.exported_at:type_name -> google.protobuf.Timestamp
+	399, // 8: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
 	62,  // 9: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	397, // 10: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	398, // 10: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
 	15,  // 11: conclave.vault.v1.Object.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 12: conclave.vault.v1.Object.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	397, // 13: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
-	397, // 14: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
-	397, // 15: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
-	397, // 16: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
-	397, // 17: conclave.vault.v1.Object.initial_at:type_name -> google.protobuf.Timestamp
+	398, // 13: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
+	398, // 14: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
+	398, // 15: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
+	398, // 16: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
+	398, // 17: conclave.vault.v1.Object.initial_at:type_name -> google.protobuf.Timestamp
 	15,  // 18: conclave.vault.v1.CreateObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 19: conclave.vault.v1.CreateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	397, // 20: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	397, // 21: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	398, // 20: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	398, // 21: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	62,  // 22: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
 	15,  // 23: conclave.vault.v1.FetchObjectReply.content:type_name -> conclave.vault.v1.ObjectContent
-	397, // 24: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
-	397, // 25: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
+	398, // 24: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
+	398, // 25: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
 	16,  // 26: conclave.vault.v1.LocateObjectsRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
 	16,  // 27: conclave.vault.v1.UpdateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	397, // 28: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	397, // 29: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	398, // 28: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	398, // 29: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	15,  // 30: conclave.vault.v1.ImportObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 31: conclave.vault.v1.ImportObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	397, // 32: conclave.vault.v1.ImportObjectRequest.initial_at:type_name -> google.protobuf.Timestamp
-	397, // 33: conclave.vault.v1.ImportObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	397, // 34: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	398, // 35: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	398, // 36: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	398, // 32: conclave.vault.v1.ImportObjectRequest.initial_at:type_name -> google.protobuf.Timestamp
+	398, // 33: conclave.vault.v1.ImportObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	398, // 34: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	399, // 35: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	399, // 36: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	2,   // 37: conclave.vault.v1.Mount.options:type_name -> conclave.vault.v1.Label
 	2,   // 38: conclave.vault.v1.Mount.settings:type_name -> conclave.vault.v1.Label
 	33,  // 39: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
@@ -35390,107 +35418,107 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 42: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	41,  // 43: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	41,  // 44: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	397, // 45: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	397, // 46: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	398, // 47: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	398, // 45: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	398, // 46: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	399, // 47: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 48: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	397, // 49: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	398, // 50: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	398, // 49: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	399, // 50: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	62,  // 51: conclave.vault.v1.SignOffReply.key:type_name -> conclave.vault.v1.Key
 	76,  // 52: conclave.vault.v1.SignOffReply.needs:type_name -> conclave.vault.v1.Approval
 	45,  // 53: conclave.vault.v1.SignOffReply.skipped:type_name -> conclave.vault.v1.SkippedVersion
 	46,  // 54: conclave.vault.v1.SignOffReply.destructions:type_name -> conclave.vault.v1.AutoDestruction
-	397, // 55: conclave.vault.v1.SkippedVersion.at:type_name -> google.protobuf.Timestamp
-	397, // 56: conclave.vault.v1.AutoDestruction.at:type_name -> google.protobuf.Timestamp
-	397, // 57: conclave.vault.v1.VersionFinish.at:type_name -> google.protobuf.Timestamp
-	397, // 58: conclave.vault.v1.VersionFinish.signed_off_at:type_name -> google.protobuf.Timestamp
-	397, // 59: conclave.vault.v1.VersionFinish.withdrawn_at:type_name -> google.protobuf.Timestamp
-	397, // 60: conclave.vault.v1.VersionFinish.kept_at:type_name -> google.protobuf.Timestamp
-	397, // 61: conclave.vault.v1.VersionFate.stops_at:type_name -> google.protobuf.Timestamp
-	397, // 62: conclave.vault.v1.VersionFate.destroy_at:type_name -> google.protobuf.Timestamp
-	398, // 63: conclave.vault.v1.VersionFate.stops_after:type_name -> google.protobuf.Duration
-	398, // 64: conclave.vault.v1.VersionFate.destroyed_after:type_name -> google.protobuf.Duration
+	398, // 55: conclave.vault.v1.SkippedVersion.at:type_name -> google.protobuf.Timestamp
+	398, // 56: conclave.vault.v1.AutoDestruction.at:type_name -> google.protobuf.Timestamp
+	398, // 57: conclave.vault.v1.VersionFinish.at:type_name -> google.protobuf.Timestamp
+	398, // 58: conclave.vault.v1.VersionFinish.signed_off_at:type_name -> google.protobuf.Timestamp
+	398, // 59: conclave.vault.v1.VersionFinish.withdrawn_at:type_name -> google.protobuf.Timestamp
+	398, // 60: conclave.vault.v1.VersionFinish.kept_at:type_name -> google.protobuf.Timestamp
+	398, // 61: conclave.vault.v1.VersionFate.stops_at:type_name -> google.protobuf.Timestamp
+	398, // 62: conclave.vault.v1.VersionFate.destroy_at:type_name -> google.protobuf.Timestamp
+	399, // 63: conclave.vault.v1.VersionFate.stops_after:type_name -> google.protobuf.Duration
+	399, // 64: conclave.vault.v1.VersionFate.destroyed_after:type_name -> google.protobuf.Duration
 	76,  // 65: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
 	62,  // 66: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
-	398, // 67: conclave.vault.v1.ListDependantsRequest.ending_within:type_name -> google.protobuf.Duration
-	398, // 68: conclave.vault.v1.ListDependantsRequest.idle_for:type_name -> google.protobuf.Duration
+	399, // 67: conclave.vault.v1.ListDependantsRequest.ending_within:type_name -> google.protobuf.Duration
+	399, // 68: conclave.vault.v1.ListDependantsRequest.idle_for:type_name -> google.protobuf.Duration
 	53,  // 69: conclave.vault.v1.ListDependantsReply.items:type_name -> conclave.vault.v1.VersionDependants
 	55,  // 70: conclave.vault.v1.VersionDependants.callers:type_name -> conclave.vault.v1.VersionCaller
-	397, // 71: conclave.vault.v1.VersionDependants.last_used_at:type_name -> google.protobuf.Timestamp
-	397, // 72: conclave.vault.v1.VersionDependants.recorded_since:type_name -> google.protobuf.Timestamp
+	398, // 71: conclave.vault.v1.VersionDependants.last_used_at:type_name -> google.protobuf.Timestamp
+	398, // 72: conclave.vault.v1.VersionDependants.recorded_since:type_name -> google.protobuf.Timestamp
 	56,  // 73: conclave.vault.v1.VersionDependants.gaps:type_name -> conclave.vault.v1.RecordGap
-	397, // 74: conclave.vault.v1.VersionDependants.certificates_expire_at:type_name -> google.protobuf.Timestamp
+	398, // 74: conclave.vault.v1.VersionDependants.certificates_expire_at:type_name -> google.protobuf.Timestamp
 	9,   // 75: conclave.vault.v1.VersionDependants.copies:type_name -> conclave.vault.v1.KeyCopy
 	57,  // 76: conclave.vault.v1.VersionDependants.ends:type_name -> conclave.vault.v1.VersionEnd
 	55,  // 77: conclave.vault.v1.VersionDependants.earlier_callers:type_name -> conclave.vault.v1.VersionCaller
 	54,  // 78: conclave.vault.v1.VersionDependants.remainder:type_name -> conclave.vault.v1.VersionRemainder
 	48,  // 79: conclave.vault.v1.VersionDependants.finish:type_name -> conclave.vault.v1.VersionFinish
-	397, // 80: conclave.vault.v1.VersionDependants.late_write_at:type_name -> google.protobuf.Timestamp
-	397, // 81: conclave.vault.v1.VersionDependants.unmoved_write_at:type_name -> google.protobuf.Timestamp
+	398, // 80: conclave.vault.v1.VersionDependants.late_write_at:type_name -> google.protobuf.Timestamp
+	398, // 81: conclave.vault.v1.VersionDependants.unmoved_write_at:type_name -> google.protobuf.Timestamp
 	49,  // 82: conclave.vault.v1.VersionDependants.fate:type_name -> conclave.vault.v1.VersionFate
-	397, // 83: conclave.vault.v1.VersionCaller.first:type_name -> google.protobuf.Timestamp
-	397, // 84: conclave.vault.v1.VersionCaller.last:type_name -> google.protobuf.Timestamp
-	397, // 85: conclave.vault.v1.RecordGap.from:type_name -> google.protobuf.Timestamp
-	397, // 86: conclave.vault.v1.RecordGap.to:type_name -> google.protobuf.Timestamp
-	397, // 87: conclave.vault.v1.VersionEnd.at:type_name -> google.protobuf.Timestamp
-	390, // 88: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	398, // 83: conclave.vault.v1.VersionCaller.first:type_name -> google.protobuf.Timestamp
+	398, // 84: conclave.vault.v1.VersionCaller.last:type_name -> google.protobuf.Timestamp
+	398, // 85: conclave.vault.v1.RecordGap.from:type_name -> google.protobuf.Timestamp
+	398, // 86: conclave.vault.v1.RecordGap.to:type_name -> google.protobuf.Timestamp
+	398, // 87: conclave.vault.v1.VersionEnd.at:type_name -> google.protobuf.Timestamp
+	391, // 88: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
 	62,  // 89: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	61,  // 90: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 91: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	397, // 92: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	398, // 92: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	65,  // 93: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	87,  // 94: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	41,  // 95: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	67,  // 96: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	397, // 97: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	398, // 98: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	397, // 99: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	398, // 97: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	399, // 98: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	398, // 99: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
 	17,  // 100: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
 	9,   // 101: conclave.vault.v1.Key.copies:type_name -> conclave.vault.v1.KeyCopy
 	64,  // 102: conclave.vault.v1.Key.skipped_controls:type_name -> conclave.vault.v1.SkippedControl
 	63,  // 103: conclave.vault.v1.Key.steps:type_name -> conclave.vault.v1.KeyStep
-	397, // 104: conclave.vault.v1.KeyStep.until:type_name -> google.protobuf.Timestamp
-	397, // 105: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	397, // 106: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	397, // 107: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	397, // 108: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	397, // 109: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	397, // 110: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	397, // 111: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	397, // 112: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	397, // 113: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	398, // 104: conclave.vault.v1.KeyStep.until:type_name -> google.protobuf.Timestamp
+	398, // 105: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	398, // 106: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	398, // 107: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	398, // 108: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	398, // 109: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	398, // 110: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	398, // 111: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	398, // 112: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	398, // 113: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	72,  // 114: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	397, // 115: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	397, // 116: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	397, // 117: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	397, // 118: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	398, // 115: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	398, // 116: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	398, // 117: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	398, // 118: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
 	48,  // 119: conclave.vault.v1.KeyVersion.finish:type_name -> conclave.vault.v1.VersionFinish
 	49,  // 120: conclave.vault.v1.KeyVersion.fate:type_name -> conclave.vault.v1.VersionFate
-	398, // 121: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	399, // 121: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	66,  // 122: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	68,  // 123: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	397, // 124: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	397, // 125: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	398, // 124: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	398, // 125: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	66,  // 126: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	397, // 127: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	397, // 128: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	398, // 127: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	398, // 128: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	73,  // 129: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	397, // 130: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	398, // 131: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	398, // 132: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	398, // 133: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	398, // 130: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	399, // 131: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	399, // 132: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	399, // 133: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	75,  // 134: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	398, // 135: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	399, // 135: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	76,  // 136: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	398, // 137: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	397, // 138: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	398, // 139: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	398, // 140: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	398, // 141: conclave.vault.v1.Class.protect_in_use:type_name -> google.protobuf.Duration
-	398, // 142: conclave.vault.v1.Class.data_lifetime:type_name -> google.protobuf.Duration
-	398, // 143: conclave.vault.v1.Class.publish_before:type_name -> google.protobuf.Duration
-	398, // 144: conclave.vault.v1.Class.auto_destroy:type_name -> google.protobuf.Duration
-	398, // 145: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	399, // 137: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	398, // 138: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	399, // 139: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	399, // 140: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	399, // 141: conclave.vault.v1.Class.protect_in_use:type_name -> google.protobuf.Duration
+	399, // 142: conclave.vault.v1.Class.data_lifetime:type_name -> google.protobuf.Duration
+	399, // 143: conclave.vault.v1.Class.publish_before:type_name -> google.protobuf.Duration
+	399, // 144: conclave.vault.v1.Class.auto_destroy:type_name -> google.protobuf.Duration
+	399, // 145: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	74,  // 146: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	74,  // 147: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	74,  // 148: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -35499,7 +35527,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	86,  // 151: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	86,  // 152: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
 	88,  // 153: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	397, // 154: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	398, // 154: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
 	93,  // 155: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
 	94,  // 156: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
 	96,  // 157: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
@@ -35525,626 +35553,629 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	116, // 177: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
 	118, // 178: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
 	120, // 179: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	391, // 180: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	392, // 181: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	392, // 180: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	393, // 181: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
 	103, // 182: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	393, // 183: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	394, // 183: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
 	103, // 184: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	394, // 185: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	395, // 185: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
 	103, // 186: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	395, // 187: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	396, // 187: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	103, // 188: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
-	397, // 189: conclave.vault.v1.ReplicaComparison.began_at:type_name -> google.protobuf.Timestamp
+	398, // 189: conclave.vault.v1.ReplicaComparison.began_at:type_name -> google.protobuf.Timestamp
 	123, // 190: conclave.vault.v1.ReplicaComparison.skipped:type_name -> conclave.vault.v1.SkippedReplica
 	124, // 191: conclave.vault.v1.ReplicaComparison.groups:type_name -> conclave.vault.v1.ReplicaGroup
 	132, // 192: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	397, // 193: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	397, // 194: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	344, // 195: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	348, // 196: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	398, // 193: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	398, // 194: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	345, // 195: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	349, // 196: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
 	88,  // 197: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
 	129, // 198: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
-	398, // 199: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
-	398, // 200: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
-	398, // 201: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
-	397, // 202: conclave.vault.v1.StatusReply.master_post_quantum_since:type_name -> google.protobuf.Timestamp
-	122, // 203: conclave.vault.v1.StatusReply.replica_comparison:type_name -> conclave.vault.v1.ReplicaComparison
-	397, // 204: conclave.vault.v1.StatusReply.comparing_since:type_name -> google.protobuf.Timestamp
-	398, // 205: conclave.vault.v1.ListCalendarRequest.within:type_name -> google.protobuf.Duration
-	128, // 206: conclave.vault.v1.ListCalendarReply.items:type_name -> conclave.vault.v1.CalendarEntry
-	397, // 207: conclave.vault.v1.CalendarEntry.ends_at:type_name -> google.protobuf.Timestamp
-	397, // 208: conclave.vault.v1.CalendarEntry.last_used_at:type_name -> google.protobuf.Timestamp
-	397, // 209: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
-	130, // 210: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
-	397, // 211: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
-	136, // 212: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	398, // 213: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	397, // 214: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
-	135, // 215: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
-	134, // 216: conclave.vault.v1.NodeStatus.fitness:type_name -> conclave.vault.v1.NodeFitness
-	133, // 217: conclave.vault.v1.NodeStatus.host_checks:type_name -> conclave.vault.v1.HostCheck
-	398, // 218: conclave.vault.v1.NodeFitness.disk_latency:type_name -> google.protobuf.Duration
-	398, // 219: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
-	397, // 220: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	398, // 221: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
-	397, // 222: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	397, // 223: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
-	143, // 224: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	397, // 225: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
-	145, // 226: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
-	144, // 227: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	398, // 228: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	397, // 229: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	398, // 230: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	165, // 231: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	397, // 232: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
-	165, // 233: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	398, // 234: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	398, // 235: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
-	164, // 236: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
-	164, // 237: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
-	165, // 238: conclave.vault.v1.ListOwnCredentialsReply.certificates:type_name -> conclave.vault.v1.Certificate
-	164, // 239: conclave.vault.v1.ListOwnCredentialsReply.tokens:type_name -> conclave.vault.v1.Token
-	397, // 240: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	397, // 241: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	397, // 242: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	398, // 243: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	397, // 244: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	397, // 245: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	397, // 246: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	398, // 247: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
-	167, // 248: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
-	228, // 249: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	397, // 250: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
-	166, // 251: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
-	166, // 252: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
-	1,   // 253: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
-	2,   // 254: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	398, // 255: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	397, // 256: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	397, // 257: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	397, // 258: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
-	178, // 259: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
-	178, // 260: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	397, // 261: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
-	178, // 262: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
-	182, // 263: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	398, // 264: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
-	189, // 265: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	397, // 266: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	396, // 267: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
-	194, // 268: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	397, // 269: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
-	179, // 270: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
-	82,  // 271: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
-	40,  // 272: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
-	203, // 273: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
-	76,  // 274: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
-	256, // 275: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	397, // 276: conclave.vault.v1.ReplayUsesReply.counted_since:type_name -> google.protobuf.Timestamp
-	56,  // 277: conclave.vault.v1.ReplayUsesReply.gaps:type_name -> conclave.vault.v1.RecordGap
-	397, // 278: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
-	199, // 279: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
-	203, // 280: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
-	256, // 281: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
-	194, // 282: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
-	397, // 283: conclave.vault.v1.AnalyseIncidentReply.uses_counted_since:type_name -> google.protobuf.Timestamp
-	202, // 284: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	397, // 285: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
-	76,  // 286: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
-	207, // 287: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
-	212, // 288: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
-	212, // 289: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	397, // 290: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
-	213, // 291: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
-	214, // 292: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	397, // 293: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	398, // 294: conclave.vault.v1.ChangeRequest.destroys_after:type_name -> google.protobuf.Duration
-	397, // 295: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
-	215, // 296: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	397, // 297: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
-	216, // 298: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
-	215, // 299: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	227, // 300: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	397, // 301: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
-	2,   // 302: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	398, // 303: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
-	397, // 304: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
-	164, // 305: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
-	235, // 306: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	397, // 307: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	397, // 308: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
-	164, // 309: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	397, // 310: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
-	250, // 311: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
-	247, // 312: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	397, // 313: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	397, // 314: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	250, // 315: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
-	247, // 316: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	397, // 317: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
-	253, // 318: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	397, // 319: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	397, // 320: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
-	257, // 321: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
-	256, // 322: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	397, // 323: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	397, // 324: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
-	260, // 325: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
-	247, // 326: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
-	247, // 327: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
-	262, // 328: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	267, // 329: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	262, // 330: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
-	267, // 331: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	398, // 332: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
-	269, // 333: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
-	270, // 334: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
-	271, // 335: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
-	272, // 336: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
-	273, // 337: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
-	274, // 338: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
-	275, // 339: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
-	268, // 340: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
-	277, // 341: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
-	292, // 342: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
-	268, // 343: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	2,   // 344: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
-	276, // 345: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
-	276, // 346: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
-	268, // 347: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
-	290, // 348: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
-	292, // 349: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
-	398, // 350: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
-	293, // 351: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
-	294, // 352: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
-	397, // 353: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
-	298, // 354: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
-	298, // 355: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
-	397, // 356: conclave.vault.v1.SignTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
-	277, // 357: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
-	397, // 358: conclave.vault.v1.CheckTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
-	303, // 359: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
-	306, // 360: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
-	247, // 361: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
-	397, // 362: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
-	305, // 363: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
-	304, // 364: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
-	304, // 365: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
-	305, // 366: conclave.vault.v1.SignedTransaction.delegation:type_name -> conclave.vault.v1.WalletPayment
-	397, // 367: conclave.vault.v1.SignedTransaction.expires_at:type_name -> google.protobuf.Timestamp
-	397, // 368: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
-	309, // 369: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
-	310, // 370: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	397, // 371: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
-	308, // 372: conclave.vault.v1.Issuer.auto_renew:type_name -> conclave.vault.v1.IssuerRenewal
-	398, // 373: conclave.vault.v1.IssuerRenewal.life:type_name -> google.protobuf.Duration
-	397, // 374: conclave.vault.v1.IssuerRenewal.given_at:type_name -> google.protobuf.Timestamp
-	397, // 375: conclave.vault.v1.IssuerRenewal.next_at:type_name -> google.protobuf.Timestamp
-	397, // 376: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	397, // 377: conclave.vault.v1.IssuerCertificate.issues_from:type_name -> google.protobuf.Timestamp
-	2,   // 378: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	398, // 379: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	398, // 380: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	397, // 381: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	397, // 382: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	397, // 383: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
-	307, // 384: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	307, // 385: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	323, // 386: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
-	398, // 387: conclave.vault.v1.SetIssuerRequest.renewal_life:type_name -> google.protobuf.Duration
-	398, // 388: conclave.vault.v1.SetIssuerRequest.publish_before:type_name -> google.protobuf.Duration
-	310, // 389: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 390: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 391: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	398, // 392: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	398, // 393: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	398, // 394: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	398, // 395: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	397, // 396: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	311, // 397: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	329, // 398: conclave.vault.v1.IssuedReply.authority:type_name -> conclave.vault.v1.RevokedAuthority
-	311, // 399: conclave.vault.v1.RevokedAuthority.others:type_name -> conclave.vault.v1.Issued
-	398, // 400: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	311, // 401: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	336, // 402: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	337, // 403: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	338, // 404: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	398, // 405: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	336, // 406: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	398, // 407: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	344, // 408: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	397, // 409: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	397, // 410: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	336, // 411: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	398, // 412: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	354, // 413: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	357, // 414: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	370, // 415: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	339, // 416: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	398, // 417: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	362, // 418: conclave.vault.v1.StartAppointmentRequest.approvers:type_name -> conclave.vault.v1.ApproverRequest
-	165, // 419: conclave.vault.v1.Reappointment.record:type_name -> conclave.vault.v1.Certificate
-	165, // 420: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	338, // 421: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	363, // 422: conclave.vault.v1.Appointment.approvers:type_name -> conclave.vault.v1.Reappointment
-	370, // 423: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	370, // 424: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	397, // 425: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	397, // 426: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	397, // 427: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	339, // 428: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	371, // 429: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	372, // 430: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	373, // 431: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	375, // 432: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	365, // 433: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	397, // 434: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	374, // 435: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	397, // 436: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	376, // 437: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
-	376, // 438: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
-	339, // 439: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	389, // 440: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	337, // 441: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	383, // 442: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
-	387, // 443: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	386, // 444: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
-	388, // 445: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	337, // 446: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	344, // 447: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	348, // 448: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	397, // 449: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	397, // 450: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
-	3,   // 451: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	10,  // 452: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	58,  // 453: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	11,  // 454: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	13,  // 455: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	14,  // 456: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	42,  // 457: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	42,  // 458: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	51,  // 459: conclave.vault.v1.Keys.ListDependants:input_type -> conclave.vault.v1.ListDependantsRequest
-	43,  // 460: conclave.vault.v1.Keys.SignOff:input_type -> conclave.vault.v1.SignOffRequest
-	47,  // 461: conclave.vault.v1.Keys.WithdrawSignOff:input_type -> conclave.vault.v1.WithdrawSignOffRequest
-	89,  // 462: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	69,  // 463: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	70,  // 464: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	39,  // 465: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	40,  // 466: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 467: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 468: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 469: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	34,  // 470: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	36,  // 471: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	38,  // 472: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	77,  // 473: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	78,  // 474: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	80,  // 475: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	82,  // 476: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	83,  // 477: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	84,  // 478: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	96,  // 479: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	98,  // 480: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	100, // 481: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	102, // 482: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	104, // 483: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	106, // 484: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	110, // 485: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	108, // 486: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	115, // 487: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	112, // 488: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	113, // 489: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	117, // 490: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	119, // 491: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	91,  // 492: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	91,  // 493: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	18,  // 494: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	19,  // 495: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	19,  // 496: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	22,  // 497: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	22,  // 498: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	24,  // 499: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	26,  // 500: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	27,  // 501: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	27,  // 502: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	28,  // 503: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
-	29,  // 504: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
-	30,  // 505: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
-	31,  // 506: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
-	121, // 507: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	126, // 508: conclave.vault.v1.Cluster.ListCalendar:input_type -> conclave.vault.v1.ListCalendarRequest
-	131, // 509: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
-	141, // 510: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	146, // 511: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	148, // 512: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	153, // 513: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	154, // 514: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	156, // 515: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	157, // 516: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	158, // 517: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	160, // 518: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	162, // 519: conclave.vault.v1.Cluster.ListOwnCredentials:input_type -> conclave.vault.v1.ListOwnCredentialsRequest
-	168, // 520: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	169, // 521: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	170, // 522: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	171, // 523: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	150, // 524: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	151, // 525: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	177, // 526: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	173, // 527: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	137, // 528: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	175, // 529: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	139, // 530: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	179, // 531: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	180, // 532: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	180, // 533: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	184, // 534: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	185, // 535: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	186, // 536: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	187, // 537: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	190, // 538: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	192, // 539: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	195, // 540: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	197, // 541: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	200, // 542: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	204, // 543: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	205, // 544: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	208, // 545: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	210, // 546: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	222, // 547: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	223, // 548: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	217, // 549: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
-	219, // 550: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
-	220, // 551: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
-	221, // 552: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
-	224, // 553: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	224, // 554: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	225, // 555: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	229, // 556: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	237, // 557: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	231, // 558: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	238, // 559: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	233, // 560: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	240, // 561: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	236, // 562: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	242, // 563: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	244, // 564: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	312, // 565: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	314, // 566: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	318, // 567: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	316, // 568: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	319, // 569: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	320, // 570: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	321, // 571: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	323, // 572: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	324, // 573: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	325, // 574: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	326, // 575: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	330, // 576: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	331, // 577: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	333, // 578: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	334, // 579: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	278, // 580: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	280, // 581: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	281, // 582: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	283, // 583: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	285, // 584: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	287, // 585: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
-	288, // 586: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
-	286, // 587: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	291, // 588: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
-	295, // 589: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	297, // 590: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	297, // 591: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	301, // 592: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	248, // 593: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	251, // 594: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	258, // 595: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	261, // 596: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	263, // 597: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	265, // 598: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	245, // 599: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	254, // 600: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	377, // 601: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
-	379, // 602: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
-	349, // 603: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	350, // 604: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	351, // 605: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	352, // 606: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	353, // 607: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	355, // 608: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	358, // 609: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	359, // 610: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	360, // 611: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	361, // 612: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	364, // 613: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	340, // 614: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	341, // 615: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	342, // 616: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	347, // 617: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	366, // 618: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	367, // 619: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	345, // 620: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	381, // 621: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	384, // 622: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	60,  // 623: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	60,  // 624: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	59,  // 625: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	12,  // 626: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	249, // 627: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	60,  // 628: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	60,  // 629: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	50,  // 630: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	52,  // 631: conclave.vault.v1.Keys.ListDependants:output_type -> conclave.vault.v1.ListDependantsReply
-	44,  // 632: conclave.vault.v1.Keys.SignOff:output_type -> conclave.vault.v1.SignOffReply
-	60,  // 633: conclave.vault.v1.Keys.WithdrawSignOff:output_type -> conclave.vault.v1.KeyReply
-	90,  // 634: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	60,  // 635: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	71,  // 636: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	60,  // 637: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	60,  // 638: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 639: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	60,  // 640: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 641: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	35,  // 642: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	37,  // 643: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	71,  // 644: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	79,  // 645: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	79,  // 646: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	81,  // 647: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	79,  // 648: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	71,  // 649: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	85,  // 650: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	97,  // 651: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	99,  // 652: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	101, // 653: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	99,  // 654: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	105, // 655: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	107, // 656: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	111, // 657: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	109, // 658: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	116, // 659: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	114, // 660: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	114, // 661: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	118, // 662: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	120, // 663: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	92,  // 664: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	92,  // 665: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	20,  // 666: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 667: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	21,  // 668: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	23,  // 669: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	23,  // 670: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	25,  // 671: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	20,  // 672: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 673: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 674: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 675: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 676: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
-	32,  // 677: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	32,  // 678: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	125, // 679: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	127, // 680: conclave.vault.v1.Cluster.ListCalendar:output_type -> conclave.vault.v1.ListCalendarReply
-	71,  // 681: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
-	142, // 682: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	147, // 683: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	149, // 684: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	71,  // 685: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	155, // 686: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	159, // 687: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	159, // 688: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	159, // 689: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	161, // 690: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	163, // 691: conclave.vault.v1.Cluster.ListOwnCredentials:output_type -> conclave.vault.v1.ListOwnCredentialsReply
-	71,  // 692: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	71,  // 693: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	71,  // 694: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	172, // 695: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	152, // 696: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	152, // 697: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	71,  // 698: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	174, // 699: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	138, // 700: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	176, // 701: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	140, // 702: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	181, // 703: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	181, // 704: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	183, // 705: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	71,  // 706: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	71,  // 707: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	71,  // 708: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	188, // 709: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	191, // 710: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	193, // 711: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	196, // 712: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	198, // 713: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	201, // 714: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	71,  // 715: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	206, // 716: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	209, // 717: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	211, // 718: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	211, // 719: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	211, // 720: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	218, // 721: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
-	71,  // 722: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
-	71,  // 723: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
-	71,  // 724: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
-	71,  // 725: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	71,  // 726: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	226, // 727: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	230, // 728: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	239, // 729: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	232, // 730: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	239, // 731: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	234, // 732: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	241, // 733: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	71,  // 734: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	243, // 735: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	71,  // 736: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	313, // 737: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	315, // 738: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	313, // 739: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	317, // 740: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	313, // 741: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	313, // 742: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	322, // 743: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	328, // 744: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	328, // 745: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	328, // 746: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	327, // 747: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	328, // 748: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	332, // 749: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	328, // 750: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	335, // 751: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	279, // 752: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	279, // 753: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	282, // 754: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	284, // 755: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	279, // 756: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	289, // 757: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
-	289, // 758: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
-	279, // 759: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	279, // 760: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
-	296, // 761: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	299, // 762: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	300, // 763: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	302, // 764: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	249, // 765: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	252, // 766: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	259, // 767: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	262, // 768: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	264, // 769: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	266, // 770: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	246, // 771: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	255, // 772: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	378, // 773: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
-	380, // 774: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
-	369, // 775: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	369, // 776: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	369, // 777: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	369, // 778: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	369, // 779: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	356, // 780: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	369, // 781: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	369, // 782: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	369, // 783: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	369, // 784: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	369, // 785: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	369, // 786: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	369, // 787: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	343, // 788: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	382, // 789: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	369, // 790: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	368, // 791: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	346, // 792: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	382, // 793: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	385, // 794: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	623, // [623:795] is the sub-list for method output_type
-	451, // [451:623] is the sub-list for method input_type
-	451, // [451:451] is the sub-list for extension type_name
-	451, // [451:451] is the sub-list for extension extendee
-	0,   // [0:451] is the sub-list for field type_name
+	129, // 199: conclave.vault.v1.StatusReply.notices:type_name -> conclave.vault.v1.Alert
+	399, // 200: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
+	399, // 201: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
+	399, // 202: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
+	398, // 203: conclave.vault.v1.StatusReply.master_post_quantum_since:type_name -> google.protobuf.Timestamp
+	122, // 204: conclave.vault.v1.StatusReply.replica_comparison:type_name -> conclave.vault.v1.ReplicaComparison
+	398, // 205: conclave.vault.v1.StatusReply.comparing_since:type_name -> google.protobuf.Timestamp
+	399, // 206: conclave.vault.v1.ListCalendarRequest.within:type_name -> google.protobuf.Duration
+	128, // 207: conclave.vault.v1.ListCalendarReply.items:type_name -> conclave.vault.v1.CalendarEntry
+	398, // 208: conclave.vault.v1.CalendarEntry.ends_at:type_name -> google.protobuf.Timestamp
+	398, // 209: conclave.vault.v1.CalendarEntry.last_used_at:type_name -> google.protobuf.Timestamp
+	398, // 210: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	130, // 211: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
+	398, // 212: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
+	136, // 213: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
+	399, // 214: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	398, // 215: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	135, // 216: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
+	134, // 217: conclave.vault.v1.NodeStatus.fitness:type_name -> conclave.vault.v1.NodeFitness
+	133, // 218: conclave.vault.v1.NodeStatus.host_checks:type_name -> conclave.vault.v1.HostCheck
+	399, // 219: conclave.vault.v1.NodeFitness.disk_latency:type_name -> google.protobuf.Duration
+	399, // 220: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
+	398, // 221: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	399, // 222: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	139, // 223: conclave.vault.v1.RaiseFeatureLevelReply.postponed:type_name -> conclave.vault.v1.PostponedDestruction
+	398, // 224: conclave.vault.v1.PostponedDestruction.destroy_at:type_name -> google.protobuf.Timestamp
+	398, // 225: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	398, // 226: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	144, // 227: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
+	398, // 228: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	146, // 229: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
+	145, // 230: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
+	399, // 231: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	398, // 232: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	399, // 233: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	166, // 234: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
+	398, // 235: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	166, // 236: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
+	399, // 237: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	399, // 238: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	165, // 239: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
+	165, // 240: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
+	166, // 241: conclave.vault.v1.ListOwnCredentialsReply.certificates:type_name -> conclave.vault.v1.Certificate
+	165, // 242: conclave.vault.v1.ListOwnCredentialsReply.tokens:type_name -> conclave.vault.v1.Token
+	398, // 243: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	398, // 244: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	398, // 245: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	399, // 246: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	398, // 247: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	398, // 248: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	398, // 249: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	399, // 250: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	168, // 251: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
+	229, // 252: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
+	398, // 253: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	167, // 254: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
+	167, // 255: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
+	1,   // 256: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
+	2,   // 257: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
+	399, // 258: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	398, // 259: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	398, // 260: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	398, // 261: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	179, // 262: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
+	179, // 263: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
+	398, // 264: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	179, // 265: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
+	183, // 266: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
+	399, // 267: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	190, // 268: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
+	398, // 269: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	397, // 270: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	195, // 271: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
+	398, // 272: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	180, // 273: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
+	82,  // 274: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
+	40,  // 275: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
+	204, // 276: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
+	76,  // 277: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
+	257, // 278: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	398, // 279: conclave.vault.v1.ReplayUsesReply.counted_since:type_name -> google.protobuf.Timestamp
+	56,  // 280: conclave.vault.v1.ReplayUsesReply.gaps:type_name -> conclave.vault.v1.RecordGap
+	398, // 281: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	200, // 282: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
+	204, // 283: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
+	257, // 284: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
+	195, // 285: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
+	398, // 286: conclave.vault.v1.AnalyseIncidentReply.uses_counted_since:type_name -> google.protobuf.Timestamp
+	203, // 287: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
+	398, // 288: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	76,  // 289: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
+	208, // 290: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
+	213, // 291: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
+	213, // 292: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
+	398, // 293: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	214, // 294: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
+	215, // 295: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
+	398, // 296: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	399, // 297: conclave.vault.v1.ChangeRequest.destroys_after:type_name -> google.protobuf.Duration
+	398, // 298: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	216, // 299: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	398, // 300: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
+	217, // 301: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
+	216, // 302: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
+	228, // 303: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
+	398, // 304: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	2,   // 305: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
+	399, // 306: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
+	398, // 307: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	165, // 308: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
+	236, // 309: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
+	398, // 310: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	398, // 311: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	165, // 312: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
+	398, // 313: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	251, // 314: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
+	248, // 315: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
+	398, // 316: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	398, // 317: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	251, // 318: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
+	248, // 319: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
+	398, // 320: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	254, // 321: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
+	398, // 322: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	398, // 323: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	258, // 324: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
+	257, // 325: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
+	398, // 326: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	398, // 327: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	261, // 328: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
+	248, // 329: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
+	248, // 330: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
+	263, // 331: conclave.vault.v1.ProveKeyReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	268, // 332: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	263, // 333: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
+	268, // 334: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
+	399, // 335: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	270, // 336: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
+	271, // 337: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
+	272, // 338: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
+	273, // 339: conclave.vault.v1.ChainRules.tokens:type_name -> conclave.vault.v1.WalletToken
+	274, // 340: conclave.vault.v1.ChainRules.limits:type_name -> conclave.vault.v1.WalletLimit
+	275, // 341: conclave.vault.v1.ChainRules.calls:type_name -> conclave.vault.v1.CallRule
+	276, // 342: conclave.vault.v1.ChainRules.typed_data:type_name -> conclave.vault.v1.TypedDataRule
+	269, // 343: conclave.vault.v1.Wallet.rules:type_name -> conclave.vault.v1.WalletRules
+	278, // 344: conclave.vault.v1.Wallet.limits:type_name -> conclave.vault.v1.LimitUse
+	293, // 345: conclave.vault.v1.Wallet.rescue:type_name -> conclave.vault.v1.WalletRescue
+	269, // 346: conclave.vault.v1.CreateWalletRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	2,   // 347: conclave.vault.v1.CreateWalletRequest.labels:type_name -> conclave.vault.v1.Label
+	277, // 348: conclave.vault.v1.WalletReply.wallet:type_name -> conclave.vault.v1.Wallet
+	277, // 349: conclave.vault.v1.ListWalletsReply.items:type_name -> conclave.vault.v1.Wallet
+	269, // 350: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
+	291, // 351: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
+	293, // 352: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
+	399, // 353: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
+	294, // 354: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
+	295, // 355: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
+	398, // 356: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
+	299, // 357: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
+	299, // 358: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
+	398, // 359: conclave.vault.v1.SignTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
+	278, // 360: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
+	398, // 361: conclave.vault.v1.CheckTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
+	304, // 362: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
+	307, // 363: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
+	248, // 364: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
+	398, // 365: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	306, // 366: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
+	305, // 367: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
+	305, // 368: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
+	306, // 369: conclave.vault.v1.SignedTransaction.delegation:type_name -> conclave.vault.v1.WalletPayment
+	398, // 370: conclave.vault.v1.SignedTransaction.expires_at:type_name -> google.protobuf.Timestamp
+	398, // 371: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	310, // 372: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
+	311, // 373: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
+	398, // 374: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	309, // 375: conclave.vault.v1.Issuer.auto_renew:type_name -> conclave.vault.v1.IssuerRenewal
+	399, // 376: conclave.vault.v1.IssuerRenewal.life:type_name -> google.protobuf.Duration
+	398, // 377: conclave.vault.v1.IssuerRenewal.given_at:type_name -> google.protobuf.Timestamp
+	398, // 378: conclave.vault.v1.IssuerRenewal.next_at:type_name -> google.protobuf.Timestamp
+	398, // 379: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	398, // 380: conclave.vault.v1.IssuerCertificate.issues_from:type_name -> google.protobuf.Timestamp
+	2,   // 381: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
+	399, // 382: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	399, // 383: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	398, // 384: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	398, // 385: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	398, // 386: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	308, // 387: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
+	308, // 388: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	324, // 389: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	399, // 390: conclave.vault.v1.SetIssuerRequest.renewal_life:type_name -> google.protobuf.Duration
+	399, // 391: conclave.vault.v1.SetIssuerRequest.publish_before:type_name -> google.protobuf.Duration
+	311, // 392: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 393: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 394: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	399, // 395: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	399, // 396: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	399, // 397: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	399, // 398: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	398, // 399: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	312, // 400: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	330, // 401: conclave.vault.v1.IssuedReply.authority:type_name -> conclave.vault.v1.RevokedAuthority
+	312, // 402: conclave.vault.v1.RevokedAuthority.others:type_name -> conclave.vault.v1.Issued
+	399, // 403: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	312, // 404: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	337, // 405: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	338, // 406: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	339, // 407: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	399, // 408: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	337, // 409: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	399, // 410: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	345, // 411: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	398, // 412: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	398, // 413: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	337, // 414: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	399, // 415: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	355, // 416: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	358, // 417: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	371, // 418: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	340, // 419: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	399, // 420: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	363, // 421: conclave.vault.v1.StartAppointmentRequest.approvers:type_name -> conclave.vault.v1.ApproverRequest
+	166, // 422: conclave.vault.v1.Reappointment.record:type_name -> conclave.vault.v1.Certificate
+	166, // 423: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	339, // 424: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	364, // 425: conclave.vault.v1.Appointment.approvers:type_name -> conclave.vault.v1.Reappointment
+	371, // 426: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	371, // 427: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	398, // 428: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	398, // 429: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	398, // 430: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	340, // 431: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	372, // 432: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	373, // 433: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	374, // 434: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	376, // 435: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	366, // 436: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	398, // 437: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	375, // 438: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	398, // 439: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	377, // 440: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
+	377, // 441: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
+	340, // 442: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	390, // 443: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	338, // 444: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	384, // 445: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
+	388, // 446: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	387, // 447: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
+	389, // 448: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	338, // 449: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	345, // 450: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	349, // 451: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	398, // 452: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	398, // 453: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
+	3,   // 454: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	10,  // 455: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	58,  // 456: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	11,  // 457: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	13,  // 458: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	14,  // 459: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	42,  // 460: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	42,  // 461: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	51,  // 462: conclave.vault.v1.Keys.ListDependants:input_type -> conclave.vault.v1.ListDependantsRequest
+	43,  // 463: conclave.vault.v1.Keys.SignOff:input_type -> conclave.vault.v1.SignOffRequest
+	47,  // 464: conclave.vault.v1.Keys.WithdrawSignOff:input_type -> conclave.vault.v1.WithdrawSignOffRequest
+	89,  // 465: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	69,  // 466: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	70,  // 467: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	39,  // 468: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	40,  // 469: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 470: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 471: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 472: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	34,  // 473: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	36,  // 474: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	38,  // 475: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	77,  // 476: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	78,  // 477: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	80,  // 478: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	82,  // 479: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	83,  // 480: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	84,  // 481: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	96,  // 482: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	98,  // 483: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	100, // 484: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	102, // 485: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	104, // 486: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	106, // 487: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	110, // 488: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	108, // 489: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	115, // 490: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	112, // 491: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	113, // 492: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	117, // 493: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	119, // 494: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	91,  // 495: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	91,  // 496: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	18,  // 497: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	19,  // 498: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	19,  // 499: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	22,  // 500: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	22,  // 501: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	24,  // 502: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	26,  // 503: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	27,  // 504: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	27,  // 505: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	28,  // 506: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
+	29,  // 507: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
+	30,  // 508: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
+	31,  // 509: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
+	121, // 510: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	126, // 511: conclave.vault.v1.Cluster.ListCalendar:input_type -> conclave.vault.v1.ListCalendarRequest
+	131, // 512: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
+	142, // 513: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	147, // 514: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	149, // 515: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	154, // 516: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	155, // 517: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	157, // 518: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	158, // 519: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	159, // 520: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	161, // 521: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	163, // 522: conclave.vault.v1.Cluster.ListOwnCredentials:input_type -> conclave.vault.v1.ListOwnCredentialsRequest
+	169, // 523: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	170, // 524: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	171, // 525: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	172, // 526: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	151, // 527: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	152, // 528: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	178, // 529: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	174, // 530: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	137, // 531: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	176, // 532: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	140, // 533: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	180, // 534: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	181, // 535: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	181, // 536: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	185, // 537: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	186, // 538: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	187, // 539: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	188, // 540: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	191, // 541: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	193, // 542: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	196, // 543: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	198, // 544: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	201, // 545: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	205, // 546: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	206, // 547: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	209, // 548: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	211, // 549: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	223, // 550: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	224, // 551: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	218, // 552: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
+	220, // 553: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
+	221, // 554: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
+	222, // 555: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
+	225, // 556: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	225, // 557: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	226, // 558: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	230, // 559: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	238, // 560: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	232, // 561: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	239, // 562: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	234, // 563: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	241, // 564: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	237, // 565: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	243, // 566: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	245, // 567: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	313, // 568: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	315, // 569: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	319, // 570: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	317, // 571: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	320, // 572: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	321, // 573: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	322, // 574: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	324, // 575: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	325, // 576: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	326, // 577: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	327, // 578: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	331, // 579: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	332, // 580: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	334, // 581: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	335, // 582: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	279, // 583: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	281, // 584: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	282, // 585: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	284, // 586: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	286, // 587: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	288, // 588: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
+	289, // 589: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
+	287, // 590: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	292, // 591: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
+	296, // 592: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	298, // 593: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	298, // 594: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	302, // 595: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	249, // 596: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	252, // 597: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	259, // 598: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	262, // 599: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	264, // 600: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	266, // 601: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	246, // 602: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	255, // 603: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	378, // 604: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	380, // 605: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	350, // 606: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	351, // 607: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	352, // 608: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	353, // 609: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	354, // 610: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	356, // 611: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	359, // 612: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	360, // 613: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	361, // 614: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	362, // 615: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	365, // 616: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	341, // 617: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	342, // 618: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	343, // 619: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	348, // 620: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	367, // 621: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	368, // 622: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	346, // 623: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	382, // 624: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	385, // 625: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	60,  // 626: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	60,  // 627: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	59,  // 628: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	12,  // 629: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	250, // 630: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	60,  // 631: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	60,  // 632: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	50,  // 633: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	52,  // 634: conclave.vault.v1.Keys.ListDependants:output_type -> conclave.vault.v1.ListDependantsReply
+	44,  // 635: conclave.vault.v1.Keys.SignOff:output_type -> conclave.vault.v1.SignOffReply
+	60,  // 636: conclave.vault.v1.Keys.WithdrawSignOff:output_type -> conclave.vault.v1.KeyReply
+	90,  // 637: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	60,  // 638: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	71,  // 639: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	60,  // 640: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	60,  // 641: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 642: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	60,  // 643: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 644: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	35,  // 645: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	37,  // 646: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	71,  // 647: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	79,  // 648: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	79,  // 649: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	81,  // 650: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	79,  // 651: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	71,  // 652: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	85,  // 653: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	97,  // 654: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	99,  // 655: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	101, // 656: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	99,  // 657: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	105, // 658: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	107, // 659: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	111, // 660: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	109, // 661: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	116, // 662: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	114, // 663: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	114, // 664: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	118, // 665: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	120, // 666: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	92,  // 667: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	92,  // 668: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	20,  // 669: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 670: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	21,  // 671: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	23,  // 672: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	23,  // 673: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	25,  // 674: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	20,  // 675: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 676: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 677: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 678: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 679: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
+	32,  // 680: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	32,  // 681: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	125, // 682: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	127, // 683: conclave.vault.v1.Cluster.ListCalendar:output_type -> conclave.vault.v1.ListCalendarReply
+	71,  // 684: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
+	143, // 685: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	148, // 686: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	150, // 687: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	71,  // 688: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	156, // 689: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	160, // 690: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	160, // 691: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	160, // 692: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	162, // 693: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	164, // 694: conclave.vault.v1.Cluster.ListOwnCredentials:output_type -> conclave.vault.v1.ListOwnCredentialsReply
+	71,  // 695: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	71,  // 696: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	71,  // 697: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	173, // 698: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	153, // 699: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	153, // 700: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	71,  // 701: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	175, // 702: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	138, // 703: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	177, // 704: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	141, // 705: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	182, // 706: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	182, // 707: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	184, // 708: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	71,  // 709: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	71,  // 710: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	71,  // 711: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	189, // 712: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	192, // 713: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	194, // 714: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	197, // 715: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	199, // 716: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	202, // 717: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	71,  // 718: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	207, // 719: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	210, // 720: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	212, // 721: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	212, // 722: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	212, // 723: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	219, // 724: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
+	71,  // 725: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
+	71,  // 726: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
+	71,  // 727: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
+	71,  // 728: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	71,  // 729: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	227, // 730: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	231, // 731: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	240, // 732: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	233, // 733: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	240, // 734: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	235, // 735: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	242, // 736: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	71,  // 737: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	244, // 738: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	71,  // 739: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	314, // 740: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	316, // 741: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	314, // 742: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	318, // 743: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	314, // 744: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	314, // 745: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	323, // 746: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	329, // 747: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	329, // 748: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	329, // 749: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	328, // 750: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	329, // 751: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	333, // 752: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	329, // 753: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	336, // 754: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	280, // 755: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	280, // 756: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	283, // 757: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	285, // 758: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	280, // 759: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	290, // 760: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
+	290, // 761: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
+	280, // 762: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	280, // 763: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
+	297, // 764: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	300, // 765: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	301, // 766: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	303, // 767: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	250, // 768: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	253, // 769: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	260, // 770: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	263, // 771: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	265, // 772: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	267, // 773: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	247, // 774: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	256, // 775: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	379, // 776: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	381, // 777: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	370, // 778: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	370, // 779: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	370, // 780: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	370, // 781: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	370, // 782: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	357, // 783: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	370, // 784: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	370, // 785: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	370, // 786: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	370, // 787: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	370, // 788: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	370, // 789: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	370, // 790: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	344, // 791: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	383, // 792: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	370, // 793: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	369, // 794: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	347, // 795: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	383, // 796: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	386, // 797: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	626, // [626:798] is the sub-list for method output_type
+	454, // [454:626] is the sub-list for method input_type
+	454, // [454:454] is the sub-list for extension type_name
+	454, // [454:454] is the sub-list for extension extendee
+	0,   // [0:454] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -36184,21 +36215,21 @@ func file_transport_vaultpb_vault_proto_init() {
 	file_transport_vaultpb_vault_proto_msgTypes[94].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[98].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[102].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[151].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[193].OneofWrappers = []any{
+	file_transport_vaultpb_vault_proto_msgTypes[152].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[194].OneofWrappers = []any{
 		(*ReplayUsesRequest_Grants)(nil),
 		(*ReplayUsesRequest_Class)(nil),
 		(*ReplayUsesRequest_KeyClass)(nil),
 	}
-	file_transport_vaultpb_vault_proto_msgTypes[307].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[316].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[308].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[317].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   395,
+			NumMessages:   396,
 			NumExtensions: 0,
 			NumServices:   12,
 		},

@@ -88,7 +88,7 @@ type KeysClient interface {
 	// ListDependants reports what depends on key versions: their callers, and what needs them without calling. It changes nothing.
 	ListDependants(ctx context.Context, in *ListDependantsRequest, opts ...grpc.CallOption) (*ListDependantsReply, error)
 	// SignOff states that nobody needs the versions of a key below a given one, which makes them finished. It skips those that were seen
-	// to be needed. It needs feature level 5, and the right sign-off or the right and approvals to destroy the key.
+	// to be needed. It needs the right sign-off, or the right and approvals to destroy the key.
 	SignOff(ctx context.Context, in *SignOffRequest, opts ...grpc.CallOption) (*SignOffReply, error)
 	// WithdrawSignOff withdraws sign-offs, and holds any destruction that depended on them. It also confirms that a version
 	// stays which a call has made kept. It needs no approval.
@@ -380,7 +380,7 @@ type KeysServer interface {
 	// ListDependants reports what depends on key versions: their callers, and what needs them without calling. It changes nothing.
 	ListDependants(context.Context, *ListDependantsRequest) (*ListDependantsReply, error)
 	// SignOff states that nobody needs the versions of a key below a given one, which makes them finished. It skips those that were seen
-	// to be needed. It needs feature level 5, and the right sign-off or the right and approvals to destroy the key.
+	// to be needed. It needs the right sign-off, or the right and approvals to destroy the key.
 	SignOff(context.Context, *SignOffRequest) (*SignOffReply, error)
 	// WithdrawSignOff withdraws sign-offs, and holds any destruction that depended on them. It also confirms that a version
 	// stays which a call has made kept. It needs no approval.

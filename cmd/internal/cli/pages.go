@@ -77,7 +77,7 @@ func printPages[P any, Q client.Query[P], R client.List](cmd *cobra.Command, e *
 	if last.Get("archived") == nil { // only a list that begins at the log's floor speaks of it
 		last = last.Without("archived")
 	}
-	return list.end(last.Without("items", "index", "node")) // ListUsesReply.node is deprecated: each item names its own
+	return list.end(last.Without("items", "index"))
 }
 
 func (e *Env) sayMore(token string) {

@@ -109,17 +109,21 @@ func TestOldFilesVerifyAsUnderTheirRelease(t *testing.T) {
 func TestOldUsesAreListed(t *testing.T) {
 	o := oldCluster{t, legacytest.Unpack(t)}
 	type use struct {
-		Sequence, Index, Version, Bytes                                    uint64
-		Time, Boot, Outcome                                                string
-		KeyID                                                              string `json:"key_id"`
-		Operation, Role, Name, Serial, Action, Principal, Credential, Node string
+		Sequence, Index, Version, Bytes     uint64
+		Time, Boot, Outcome                 string
+		KeyID                               string `json:"key_id"`
+		Action, Principal, Credential, Node string
 	}
-	want := decoded[struct{ Items []use }](o, o.file("said/usage-n3.json")).Items
+	type printedUse struct { // as release 0.1 listed it
+		use
+		Operation, Role, Name, Serial string
+	}
+	var want []use
 	got := decoded[struct{ Items []use }](o, o.succeeds("usage list --data-dir @n3/data -o json")).Items
 	var byApp int
-	for i := range want {
-		u := &want[i]
+	for _, u := range decoded[struct{ Items []printedUse }](o, o.file("said/usage-n3.json")).Items {
 		u.Action, u.Principal, u.Credential, u.Node = "key."+u.Operation, u.Role+"/"+u.Name, u.Serial, "n3"
+		want = append(want, u.use)
 		if u.Name == "app" {
 			byApp++
 		}

@@ -264,7 +264,7 @@ func keptUses(ctx context.Context, e *cli.Env, c *client.Client, dir, keyFile, k
 		reply := &vaultpb.ListUsesReply{Unanswered: slices.Clone(unread)}
 		for _, r := range page.Entries {
 			name := func(id string) fsm.KeyName { return fsm.KeyName(cmp.Or(names[id], id)) }
-			reply.Items = append(reply.Items, files.withCaller(api.UseToPB(uses.Use{Node: fsm.NodeID(node), Entry: r}, name)))
+			reply.Items = append(reply.Items, api.UseToPB(uses.Use{Node: fsm.NodeID(node), Entry: r}, name))
 		}
 		if !page.Done {
 			reply.NextPageToken = strconv.FormatUint(page.Next, 10)

@@ -2,11 +2,9 @@ package audit
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/conclave-vault/conclave/cmd/internal/recovery/legacy"
 	"github.com/conclave-vault/conclave/internal/datakey"
-	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
@@ -45,15 +43,6 @@ func (f usageFiles) walk(visit func(usage.Entry) error) (usage.Summary, error) {
 		err = formerError{err}
 	}
 	return s, err
-}
-
-// withCaller fills the role and name of a use of release f15aee9, whose principal is ROLE/NAME instead of a URI.
-func (f usageFiles) withCaller(u *vaultpb.Use) *vaultpb.Use {
-	if f.former != nil {
-		//lint:ignore SA1019 that release printed these fields
-		u.Role, u.Name, _ = strings.Cut(u.GetPrincipal(), "/") //nolint:staticcheck // as above
-	}
-	return u
 }
 
 func (f usageFiles) read(q usage.Query, end uint64) (usage.Page, error) {

@@ -50,6 +50,7 @@ func statusCommand(e *cli.Env) *cobra.Command {
 				for _, notice := range noticed {
 					notices = append(notices, notice)
 				}
+				o = o.Without("notices") // the status lists them as sentences
 				return e.Print(o.With("raisable_to", advice.RaisableTo(reply)).With("notices", notices).With("warnings", list))
 			}
 			for _, notice := range noticed {
