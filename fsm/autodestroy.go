@@ -39,7 +39,7 @@ func (s Schedule) AutoDestructions(k *Key, now Time) map[Version]Time {
 	dates := map[Version]Time{}
 	for _, e := range k.duesIn(class) {
 		if e.kind == DueDestroy && k.VersionRecord(e.version).DestroyIfFinished {
-			dates[e.version] = e.at
+			dates[e.version] = s.DestructionDate(k.VersionRecord(e.version))
 		}
 		// A step that is waiting for a suspension to end has no date in Until, so the estimate falls back on the due date or the present
 		// time.

@@ -19,6 +19,13 @@ func (s Schedule) Count(until Time, kinds ...DueKind) (n int) {
 			n += max(0, rank(l, until.Add(-l.period)+1)-rank(l, 0))
 		}
 	}
+	if slices.Contains(kinds, DueDestroy) {
+		for _, v := range s.PostponedDestructions() {
+			if !v.DestroyAt.After(until) && s.DestructionDate(v).After(until) {
+				n--
+			}
+		}
+	}
 	return n
 }
 

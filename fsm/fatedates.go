@@ -105,7 +105,7 @@ func (s Schedule) fate(k *Key, class *Class, v *KeyVersion, step KeyStep, now Ti
 // willBeHeld reports whether a destruction will be held when its date comes. That happens, for example, after the class got a longer
 // data lifetime.
 func (s Schedule) willBeHeld(k *Key, v *KeyVersion, now Time) bool {
-	cause, _ := s.causeToHold(k, v, max(v.DestroyAt, now))
+	cause, _ := s.causeToHold(k, v, max(s.DestructionDate(v), now))
 	return cause != ""
 }
 
@@ -151,12 +151,17 @@ func (k *Key) predictAfterRotation(class *Class, v KeyVersion) Sequel {
 }
 
 // alignLossesWithFates corrects coming, the list of future dates on which a key's versions lose a use, so that it agrees with
-// Schedule.Fates. It removes destructions that will be held. It adds the retirements and destructions that the class's auto_destroy has yet
-// to order, and removes any date that would come after a version's retirement.
+// Schedule.Fates. It removes destructions that will be held, and moves those that are postponed. It adds the retirements and destructions
+// that the class's auto_destroy has yet to order, and removes any date that would come after a version's retirement.
 func (s Schedule) alignLossesWithFates(k *Key, class *Class, coming []Loss, now Time) []Loss {
 	coming = slices.DeleteFunc(coming, func(l Loss) bool {
 		return l.Kind == DueDestroy && s.willBeHeld(k, k.VersionRecord(l.Version), now)
 	})
+	for i, l := range coming {
+		if l.Kind == DueDestroy {
+			coming[i].At = s.DestructionDate(k.VersionRecord(l.Version))
+		}
+	}
 	if class.AutoDestroy == 0 || k.Primary == 1 {
 		return coming
 	}

@@ -21,6 +21,10 @@ type RaiseFeatureLevel struct {
 	Nodes []NodeLevel `cbor:"2,keyasint,omitempty"`
 }
 
+// dated is true because the waits of earlier destructions count from the raise's stamp: see Schedule.DestructionDate. A cluster that was
+// off for long stamps its entries with the time at which it stopped, until somebody confirms the clocks.
+func (RaiseFeatureLevel) dated() bool { return true }
+
 // apply takes the cluster one level up. The proposer asked every member; an entry that leaves one out, or names one that
 // does not understand the level, is refused, because that member would have to stop. There is no way down: what the higher
 // level wrote is on every disk.

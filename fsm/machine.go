@@ -139,6 +139,7 @@ func (m *Machine) Restore(r io.Reader) error {
 		return err
 	}
 	s.damage = m.work.damage // memory that has failed once is not trusted again before a restart
+	s.servingSince = m.work.servingSince
 	m.work = s
 	m.Publish()
 	return nil

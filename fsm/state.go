@@ -88,6 +88,8 @@ type State struct {
 	misuses sorted[string, *Misuse]
 	decoys  sorted[KeyName, *decoy]
 
+	servingSince *atomic.Int64 // a Time, and not replicated: see Machine.NoteServingSince
+
 	rosters    []Roster   // ascending
 	master     *Master    // nil before genesis
 	ceremonies []Ceremony // in the order they began, at most MaxCeremonies
@@ -172,7 +174,7 @@ func newState() *State {
 	}
 	s.marks, s.holding = newSchedule(), new(atomic.Pointer[holdAnswer])
 	s.objects = newSorted[string, *Key]()
-	s.damage = new(atomic.Pointer[error])
+	s.damage, s.servingSince = new(atomic.Pointer[error]), new(atomic.Int64)
 	for _, k := range kinds {
 		k.init(s)
 	}
@@ -191,7 +193,7 @@ func (s *State) copy() *State {
 	}
 	c.marks, c.holding = s.marks.copy(), s.holding
 	c.objects, c.sampled = s.objects.copy(), s.sampled
-	c.damage, c.masterSum = s.damage, s.masterSum
+	c.damage, c.masterSum, c.servingSince = s.damage, s.masterSum, s.servingSince
 	for _, k := range kinds {
 		k.copy(s, c)
 	}

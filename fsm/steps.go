@@ -53,6 +53,9 @@ func (s Schedule) step(k *Key, class *Class, kind DueKind, n Version, at Time) K
 	switch {
 	case kind == DueActivate && v.PublishFor != 0:
 		step.WaitsFor = WaitPublication
+	case kind == DueDestroy:
+		step.Until = s.DestructionDate(v)
+		return step
 	case kind == DueWithdraw:
 		if signing, _ := s.state.Issuers().Signing(k.Name); signing.Version == n {
 			return KeyStep{Kind: kind, Version: n, WaitsFor: WaitCertificate}

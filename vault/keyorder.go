@@ -49,11 +49,11 @@ var keyOrders = map[string]func(*fsm.State, *fsm.Key) sortValue{
 		return latest
 	},
 	"due": func(s *fsm.State, k *fsm.Key) sortValue { return sortValue{at: nextDate(s, k, s.Time())} },
-	"destruction": func(_ *fsm.State, k *fsm.Key) sortValue {
+	"destruction": func(s *fsm.State, k *fsm.Key) sortValue {
 		first := unplanned
 		for i := range k.Versions {
 			if v := &k.Versions[i]; v.State == fsm.StateDestroyScheduled || v.State == fsm.StateDestroying {
-				first = min(first, v.DestroyAt)
+				first = min(first, s.Schedule().DestructionDate(v))
 			}
 		}
 		return sortValue{at: first}

@@ -35,6 +35,8 @@ type scheduler struct {
 	issuers  *issuer.Keeper
 	deferred deferred
 
+	servingStart *servingStart
+
 	outages  outages
 	unsealed uint64 // the index of the latest unseal that it has seen
 }
@@ -115,8 +117,12 @@ func (sc *scheduler) executeDue(ctx context.Context) bool {
 	sc.deferred.tidy()
 	s := sc.plane.State()
 	sc.retryAfterUnseal(s)
-	waits := func(d fsm.Due) bool { return sc.deferred.skip(d) || s.Schedule().AwaitsRotation(d) }
-	work := onePerObject(s.Schedule().Due(sc.plane.Clock.Stamp(ctx), dueBatch, waits))
+	now, knowsDates := sc.plane.Clock.Stamp(ctx), sc.servingStart.known()
+	waits := func(d fsm.Due) bool {
+		return (d.Kind == fsm.DueDestroy && !knowsDates) || s.Schedule().AwaitsServing(d, now) ||
+			sc.deferred.skip(d) || s.Schedule().AwaitsRotation(d)
+	}
+	work := onePerObject(s.Schedule().Due(now, dueBatch, waits))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(dueWorkers)
 	for _, d := range work {

@@ -167,6 +167,8 @@ type Vault struct {
 	graces  *graces
 	due     *scheduler
 	eraser  *eraser
+
+	servingStart *servingStart
 }
 
 // New makes a vault and hooks it to its replica; call it before raft starts.
@@ -235,7 +237,12 @@ func New(cfg Config) (*Vault, error) {
 	v.Backups = &Backups{plane: v.Control, journal: cfg.Journal, identity: cfg.Token.Identity(), software: cfg.Version, now: cfg.Now}
 	v.Backups.taken = cfg.BackedUp
 	v.Backups.offerSettings(cfg.Settings)
-	v.Record = record.New(record.Config{Control: v.Control, Journal: cfg.Journal, Guard: g, Identity: cfg.Token.Identity(), Shortening: v.Backups.keeping(cfg.Shortening)})
+	v.servingStart = &servingStart{plane: v.Control, found: make(chan struct{})}
+	v.Record = record.New(record.Config{
+		Control: v.Control, Journal: cfg.Journal, Guard: g, Identity: cfg.Token.Identity(),
+		Shortening: v.servingStart.keeping(v.Backups.keeping(cfg.Shortening)),
+	})
+	v.servingStart.record = v.Record
 	v.Keys = &Keys{model: cfg.Token.Info().Model, plane: v.Control, seal: v.Seal, guard: g, token: cfg.Token}
 	v.Objects = objects.New(objects.Config{
 		Control: v.Control, Seal: v.Seal, Guard: g, Token: cfg.Token, NewKeyID: newKeyID, Generate: v.Keys.generate, Written: v.Keys.written,
@@ -257,7 +264,7 @@ func New(cfg Config) (*Vault, error) {
 	v.Classes = &Classes{plane: v.Control}
 	v.Minutes = &Minutes{plane: v.Control, identity: cfg.Token.Identity(), software: cfg.Version}
 	v.Dependants = uses.NewDependants(v.Uses, keyCatalog{v.Keys}, v.Access)
-	v.due = &scheduler{plane: v.Control, keys: v.Keys, issuers: v.Issuers}
+	v.due = &scheduler{plane: v.Control, keys: v.Keys, issuers: v.Issuers, servingStart: v.servingStart}
 	identity, err := x509.MarshalPKIXPublicKey(cfg.Token.Identity().Public())
 	if err != nil {
 		return nil, fmt.Errorf("this node's identity key: %w", err)
@@ -281,6 +288,7 @@ func (v *Vault) Run(ctx context.Context) error {
 	g.Go(func() error { return v.Uses.Run(ctx) })
 	for _, run := range []func(context.Context) error{
 		v.Seal.Run, v.Record.Run, v.Record.RunFloor, v.due.run, v.eraser.run, v.budgets.run, v.graces.run, v.Replicas.Run,
+		v.servingStart.run,
 	} {
 		g.Go(func() error { return run(ctx) })
 	}

@@ -13,6 +13,8 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/cmd/internal/ports"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/kind"
 )
 
 // corpusAddrs are the API and cluster addresses of the node that wrote a corpus.
@@ -138,7 +140,7 @@ func dataDirectoryServes(s *shell, release releases.Release) {
 	if release.Level >= 4 {
 		s.dropArchivedUses()
 	}
-	s.serve()
+	s.serve(release)
 	s.prints("log verify --from log/later.checkpoint -o json", `"ok":true`)
 	if release.Level >= 6 {
 		s.level6Works()
@@ -176,8 +178,11 @@ func backupRestores(s *shell, release releases.Release) {
 		s.run(fmt.Sprintf("custodian answer request --batch --identity custodians/%s.identity --out %[1]s.answer "+
 			"--complete --give-up n1 --fingerprint %s", name, strings.Join(fingerprint, "-")))
 	}
-	s.run("restore cluster.backup --config n1.yaml --answer alice.answer --answer bob.answer")
-	s.serve()
+	stdout, stderr, code = s.try("restore cluster.backup --config n1.yaml --answer alice.answer --answer bob.answer", nil)
+	if namesRaise := strings.Contains(stdout+stderr, "conclave level raise 6"); code != 0 || namesRaise != (release.Level < fsm.ServingLevel) {
+		s.t.Fatalf("restoring: exit code %d\n%s%s", code, stdout, stderr)
+	}
+	s.serve(release)
 	s.keysWork()
 	if release.Level >= 6 {
 		s.wantRestoredSetting("webhooks[chat].proxy", `"http://127.0.0.1:27445"`)
@@ -219,8 +224,8 @@ hsm: {pin: {file: n1.pin}, soft: {argon2: {passes: 1, memory_kib: 8192, threads:
 	}
 }
 
-// serve starts the node, unseals it, and becomes its administrator.
-func (s *shell) serve() {
+// serve starts the node, unseals it, becomes its administrator, and raises the feature level if the release's is too low.
+func (s *shell) serve(release releases.Release) {
 	const custodians = " --batch --identity custodians/alice.identity --identity custodians/bob.identity"
 	s.start("server --config n1.yaml")
 	s.run("unseal" + custodians)
@@ -228,4 +233,23 @@ func (s *shell) serve() {
 	s.run("ceremony appoint --request dora.csr --fingerprint " + key + custodians)
 	s.env = append(s.env, "CONCLAVE_CERT=dora.crt", "CONCLAVE_KEY=dora.key")
 	s.run("clock confirm") // the cluster has been off since the release
+	if release.Level < fsm.ServingLevel {
+		s.wantRefusalsUntilRaised()
+	}
+}
+
+func (s *shell) wantRefusalsUntilRaised() {
+	const raise = "conclave level raise 6"
+	for _, line := range []string{"decrypt data made/data.datakey", "key destroy compromised", "node can-restart n1"} {
+		if _, stderr, code := s.try(line, nil); code != kind.ExitUnavailable || !strings.Contains(stderr, raise) {
+			s.t.Errorf("conclave %s: exit code %d before the raise\n%s", line, code, stderr)
+		}
+	}
+	eventually(s.t, "an alert names the raise", func() bool {
+		stdout, _, code := s.try("alerts -o json", nil)
+		return code == kind.ExitAlerts && strings.Contains(stdout, raise)
+	})
+	s.run("health --config n1.yaml --service serving") // Helm's Service reaches only a node that passes this check
+	s.run("backup save before-raise.backup")
+	s.prints("level raise 6 --field feature_level", "6")
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -29,7 +30,7 @@ func TestEachWording(t *testing.T) {
 		t.Fatalf("a status at every limit has %v", got)
 	}
 	far := func(s reply) {
-		s.FeatureLevel = 3
+		s.FeatureLevel = fsm.ServingLevel
 		s.Nodes[0].Links = []*vaultpb.NodeLink{{To: "n2", RoundTrip: durationpb.New(80 * time.Millisecond), Steady: true, Distant: true}}
 	}
 	cases := map[string]struct {
@@ -59,6 +60,14 @@ func TestEachWording(t *testing.T) {
 		"backup-failed":              {func(s reply) { s.Nodes[0].Backup.Error = "refused" }, "n1 failed: refused"},
 		"backup-old":                 {func(s reply) { s.Nodes[0].Backup.At = in(-2*day - time.Second) }, "newer backup"},
 
+		"level-too-low": {func(s reply) { s.FeatureLevel = 3 }, "conclave level raise 6"},
+		"level-raisable": {func(s reply) {
+			s.FeatureLevel = 6
+			for _, n := range s.Nodes {
+				n.Understands = 7
+			}
+		}, "supports feature level 7"},
+
 		"hsm-failing": {func(s reply) { s.Nodes[1].Fitness = &vaultpb.NodeFitness{DeviceFails: true} }, "comes and goes: n2;"},
 		"disk-slow": {func(s reply) {
 			s.Nodes[1].Fitness = &vaultpb.NodeFitness{DiskSlow: true, DiskLatency: durationpb.New(time.Second / 5)}
@@ -86,6 +95,14 @@ func TestEachWording(t *testing.T) {
 		says := func(line string) bool { return strings.Contains(line, c.says) }
 		if len(got) != 1 || got[0].Name != w.condition || !slices.ContainsFunc(got[0].Lines, says) {
 			t.Errorf("%s: %v", w.condition, got)
+		}
+	}
+}
+
+func TestEveryLevelThatARaiseReachesNamesItsProtections(t *testing.T) {
+	for level := uint32(fsm.ServingLevel); level <= fsm.FeatureLevel; level++ {
+		if protections[level] == "" {
+			t.Errorf("the table of protections lacks level %d", level)
 		}
 	}
 }

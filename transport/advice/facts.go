@@ -32,6 +32,7 @@ func summaryOf(s *vaultpb.StatusReply) alert.Summary {
 		DrillsOverdue: len(s.GetDrillsOverdue()), Drained: drainedNodes(s),
 		Datacenters: len(datacenters), NeedsOne: len(s.GetNeededDatacenters()) > 0 || s.GetUnsealedDatacenter() != "",
 		Network: viewsOf(s), Labels: labelsOf(s), FeatureLevel: s.GetFeatureLevel(), ReplicaGroups: replicaGroups(s),
+		Understood: understoodLevel(s),
 	}
 }
 

@@ -1,51 +1,69 @@
 package advice
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// RaisableTo returns the feature level that the cluster can be raised to now, or 0. A raise needs a leader, and every node must
-// understand the level. A node that does not answer reports no level.
-func RaisableTo(s *vaultpb.StatusReply) uint32 {
-	if s.GetFeatureLevel() == 0 || s.GetLeaderless() != "" || len(s.GetNodes()) == 0 {
+// protections says, for each feature level that a raise can reach, what a cluster below it lacks.
+var protections = map[uint32]string{
+	6: "a job can destroy a version that callers still need, one officer can get around the approvals for a destruction, and a " +
+		"revoked CA can issue again",
+}
+
+// understoodLevel returns the highest feature level that every node supports, or 0 if no raise is possible now. A raise needs a leader,
+// and a node that does not answer reports no level.
+func understoodLevel(s *vaultpb.StatusReply) uint32 {
+	if s.GetLeaderless() != "" || len(s.GetNodes()) == 0 {
 		return 0
 	}
-	next := s.GetFeatureLevel() + 1
+	understood := s.GetNodes()[0].GetUnderstands()
 	for _, n := range s.GetNodes() {
-		if n.GetUnderstands() < next {
-			return 0
-		}
+		understood = min(understood, n.GetUnderstands())
+	}
+	return understood
+}
+
+// RaisableTo returns the feature level that the cluster can be raised to now, or 0.
+func RaisableTo(s *vaultpb.StatusReply) uint32 {
+	next := max(s.GetFeatureLevel()+1, fsm.ServingLevel)
+	if s.GetFeatureLevel() == 0 || understoodLevel(s) < next {
+		return 0
 	}
 	return next
 }
 
-// Notices say what an administrator may do next. They are kept apart from Warnings, which monitoring takes for a sign of trouble:
-// a cluster that stays at its level to allow a rollback is healthy.
-func Notices(s *vaultpb.StatusReply) []string {
-	all := LevelNotices(s)
-	if gaps := BoundaryGaps(s.GetNodes()); gaps != "" { // as a warning, a released default would set off existing monitors
+func levelTooLow(s *vaultpb.StatusReply) []string {
+	first := ""
+	if RaisableTo(s) == 0 { // the command would be refused
+		first = "upgrade, start or remove every node that does not support that level or does not answer, and then "
+	}
+	return []string{fmt.Sprintf("the cluster is at feature level %d, and this release serves no application below level %d, where %s; "+
+		"%srun: conclave level raise %[2]d", s.GetFeatureLevel(), fsm.ServingLevel, protections[fsm.ServingLevel], first)}
+}
+
+func levelRaisable(s *vaultpb.StatusReply) []string {
+	next := RaisableTo(s)
+	lacks := cmp.Or(protections[next], "the cluster lacks the protections that the nodes' changelog lists") // the nodes are newer
+	return []string{fmt.Sprintf("every node supports feature level %d, and until the cluster is raised to it, %s; when you no longer "+
+		"need to roll back, run: conclave level raise", next, lacks)}
+}
+
+// upgradeRoutes explains how a cluster below fsm.ServingLevel gets to this release. scripts/package/preinst says the same.
+func upgradeRoutes(level uint32) string {
+	return fmt.Sprintf("the cluster is at feature level %d, and this release serves no application below level %d. "+
+		"If all nodes run 0.7 or 1.0.0-rc.1, first run conclave level raise %[2]d on them, which causes no outage. "+
+		"If any runs an older release, save a backup, stop all nodes with the custodians present, upgrade and unseal them, "+
+		"and then run conclave level raise %[2]d", level, fsm.ServingLevel)
+}
+
+// Notices say what an administrator may do next. They are kept apart from Warnings, which monitoring takes for a sign of trouble.
+func Notices(s *vaultpb.StatusReply) (all []string) {
+	if gaps := BoundaryGaps(s.GetNodes()); gaps != "" {
 		all = append(all, gaps+"; "+BoundaryRemedy)
 	}
 	return all
-}
-
-// LevelNotices are the notices about the feature level.
-func LevelNotices(s *vaultpb.StatusReply) []string {
-	next := RaisableTo(s)
-	if s.GetWallets() > 0 && s.GetFeatureLevel() < fsm.WayOutLevel {
-		step := "now, which ends the rollback: conclave level raise"
-		if next == 0 { // the command would be refused
-			step = "as soon as every node is upgraded and answers"
-		}
-		return []string{fmt.Sprintf("the cluster has wallets, and below feature level %d a compromised client can get round a limit or "+
-			"block a cancellation; raise the level %s", fsm.WayOutLevel, step)}
-	}
-	if next == 0 {
-		return nil
-	}
-	return []string{fmt.Sprintf("every node supports feature level %d, and the cluster is at level %d; when you no longer need to roll "+
-		"back, turn on the new features with: conclave level raise", next, s.GetFeatureLevel())}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // CanRestart returns nil if the cluster keeps its quorum without the node, the other nodes will unseal it again, and no node that
-// waits to be unsealed depends on it. Otherwise it returns an error of kind NotFound, Unavailable (quorum) or Sealed.
+// waits to be unsealed depends on it. Otherwise it returns an error of kind NotFound, Unavailable (quorum or level) or Sealed.
 // An unfit node may restart even if it stays sealed, unless it is the last that serves. See RestartCaveat.
 // It needs only fields that release 1f413370 reports too, because it is used before the first node is upgraded.
 func CanRestart(s *vaultpb.StatusReply, id string) error {
@@ -22,6 +22,10 @@ func CanRestart(s *vaultpb.StatusReply, id string) error {
 	node := nodeNamed(s, id)
 	if node == nil {
 		return kind.New(kind.NotFound, fmt.Sprintf("there is no node %q", id), map[string]string{kind.MetaTry: "conclave node list"})
+	}
+	if level := s.GetFeatureLevel(); level > 0 && level < fsm.ServingLevel {
+		return kind.New(kind.Unavailable, fmt.Sprintf("do not restart node %s now: %s", id, upgradeRoutes(level)),
+			map[string]string{kind.MetaTry: "conclave help upgrade"})
 	}
 	if why := quorumWithout(s, id); why != "" {
 		return refuse(kind.Unavailable, why)

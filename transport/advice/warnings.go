@@ -36,6 +36,8 @@ var wordings = slices.Concat([]wording{
 	{condition: "master-missing",
 		cluster: always("there is no master key yet, so no key can be created or used; custodians generate it with: " +
 			"conclave ceremony host NAME… --threshold K, or: conclave ceremony generate")},
+	{condition: alert.LevelTooLow, cluster: levelTooLow},
+	{condition: alert.LevelRaisable, cluster: levelRaisable},
 	{condition: "node-sealed", cluster: func(s *vaultpb.StatusReply) []string {
 		return []string{"sealed: " + strings.Join(sealedNodes(s), ", ") +
 			"; no key can be used there until custodians run: conclave unseal"}

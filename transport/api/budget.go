@@ -57,6 +57,7 @@ func (s keysServer) keyWithUses(k fsm.Key) *vaultpb.Key {
 	at := max(now.Time(), fsm.TimeOf(s.vault.Control.Now()))
 	for i, fate := range now.Schedule().Fates(&k, at) {
 		v := &k.Versions[i]
+		pb.Versions[i].DestroyAt = stamp(now.Schedule().DestructionDate(v))
 		pb.Versions[i].Finish = finishToPB(uses.AssessVersionFinish(now, &k, v, at))
 		pb.Versions[i].Fate = fateToPB(fate, k.Name, v.Version, v.Version < k.Primary)
 	}

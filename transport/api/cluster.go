@@ -166,7 +166,10 @@ func (s clusterServer) ChangeNode(ctx context.Context, r *vaultpb.ChangeNodeRequ
 // RaiseFeatureLevel implements vaultpb.ClusterServer.
 func (s clusterServer) RaiseFeatureLevel(ctx context.Context, r *vaultpb.RaiseFeatureLevelRequest) (*vaultpb.RaiseFeatureLevelReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.RaiseFeatureLevelReply, error) {
-		level, index, err := s.vault.Members.RaiseFeatureLevel(ctx, c, fsm.RequestID(r.GetRequestId()), r.GetLevel())
-		return &vaultpb.RaiseFeatureLevelReply{FeatureLevel: level, Index: index}, err
+		raised, err := s.vault.RaiseFeatureLevel(ctx, c, fsm.RequestID(r.GetRequestId()), r.GetLevel())
+		postponed := each(raised.Postponed, func(l fsm.Loss) *vaultpb.PostponedDestruction {
+			return &vaultpb.PostponedDestruction{Name: string(l.Key), Version: uint32(l.Version), DestroyAt: stamp(l.At)}
+		})
+		return &vaultpb.RaiseFeatureLevelReply{FeatureLevel: raised.Level, Index: raised.Index, Postponed: postponed}, err
 	})
 }

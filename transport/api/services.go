@@ -62,7 +62,7 @@ type (
 // New returns the API of one node, for its pipeline.
 func New(node string, v *vault.Vault) pipeline.API {
 	a := answering{node, v}
-	return pipeline.API{Methods: methods, Register: func(r grpc.ServiceRegistrar, inside grpc.ClientConnInterface) {
+	register := func(r grpc.ServiceRegistrar, inside grpc.ClientConnInterface) {
 		vaultpb.RegisterKeysServer(r, keysServer{answering: a})
 		vaultpb.RegisterClassesServer(r, classesServer{answering: a})
 		vaultpb.RegisterCryptoServer(r, cryptoServer{answering: a})
@@ -75,5 +75,6 @@ func New(node string, v *vault.Vault) pipeline.API {
 		vaultpb.RegisterWalletsServer(r, walletsServer{answering: a})
 		vaultpb.RegisterLogServer(r, logServer{answering: a})
 		vaultpb.RegisterCeremoniesServer(r, ceremoniesServer{answering: a})
-	}}
+	}
+	return pipeline.API{Methods: methods, BeforeRaise: worksBeforeRaise, Register: register}
 }

@@ -148,7 +148,10 @@ func (c *Client) try(
 // a node asks the leader before it refuses one. That we refused the server's certificate is: the next address may be a node.
 func another(e *endpoint, err error) bool {
 	switch kind.Of(err) {
-	case kind.Unavailable, kind.Sealed, kind.Uninitialised, kind.Deadline:
+	case kind.Unavailable:
+		// A node asks its leader before it calls the feature level too low, so every node would say the same until a person raises it.
+		return kind.Metadata(err)[kind.MetaCause] != "level-too-low"
+	case kind.Sealed, kind.Uninitialised, kind.Deadline:
 		return true
 	case kind.BarrierPending:
 		return kind.Metadata(err)[kind.MetaUntil] == "" // that may be tomorrow

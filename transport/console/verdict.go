@@ -67,6 +67,8 @@ var conditionTitles = map[string]string{
 	"administrator-renewal-due":  "The administrators' certificates need renewal",
 	"restart-needs-custodians":   "Custodians are needed after a restart",
 
+	"level-too-low": "The feature level must be raised", "level-raisable": "The feature level can be raised",
+
 	"node-sealed": "Sealed nodes wait for custodians", "node-drained": "Nodes are out of service",
 	"node-gone": "A node does not answer properly", "node-restarted": "A node has restarted",
 	"keys-running-out": "The catalog is nearly full", "keys-held": "Keys are held since a recovery",

@@ -67,6 +67,7 @@ var sentinels = []struct {
 	{usage.ErrFull, kind.Unavailable},   // this node's; another one may have room
 	{usage.ErrClosed, kind.Unavailable}, // this node is stopping, or its disk failed
 	{fsm.ErrDamaged, kind.Unavailable},  // this node's memory; another node has its own copy
+	{control.ErrLevelTooLow, kind.Unavailable},
 	{control.ErrBehind, kind.Unavailable},
 	{control.ErrUnavailable, kind.Unavailable},
 	{control.ErrNotMember, kind.Unavailable},

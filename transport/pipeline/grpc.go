@@ -51,6 +51,9 @@ func (s *Pipeline) unary(ctx context.Context, message any, info *grpc.UnaryServe
 			return err
 		}
 		defer done()
+		if err := s.checkLevel(ctx, info.FullMethod, asked); err != nil {
+			return err
+		}
 		if m.Cost == Items {
 			ctx = context.WithValue(ctx, pipelineKey{}, s)
 		}
@@ -132,6 +135,9 @@ func checkAskedDates(m protoreflect.Message) error {
 // stream is unary for calls that answer with a stream. The tap bounds their time: a reader that does not read ends with it.
 func (s *Pipeline) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 	return s.door.answer(stream.Context(), received(stream.Context(), info.FullMethod, ""), func(ctx context.Context) error {
+		if err := s.checkLevel(ctx, info.FullMethod, nil); err != nil {
+			return err
+		}
 		if s.door.methods[info.FullMethod].Cost == Items { // each item is charged, and reads nothing
 			return handle(srv, admitted{stream, context.WithValue(ctx, pipelineKey{}, s)})
 		}

@@ -15,6 +15,9 @@ type API struct {
 	Register func(r grpc.ServiceRegistrar, inside grpc.ClientConnInterface)
 	// Methods has a row for each RPC, by its full name.
 	Methods map[string]Method
+	// BeforeRaise reports whether a cluster below fsm.ServingLevel accepts a call. request is nil for a stream. If the function is nil,
+	// such a cluster accepts no call.
+	BeforeRaise func(s *fsm.State, method string, request proto.Message) bool
 }
 
 // Method is what must be known about an RPC before its handler runs.

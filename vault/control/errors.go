@@ -93,7 +93,7 @@ var named = []struct {
 	{"wrapped-key", hsm.ErrWrappedKey}, {"integrity", hsm.ErrIntegrity}, // after the more specific "material", and before "device"
 	{"cannot-ask", guard.ErrUnavailable}, {"import-keys", ErrImportKeys}, {"not-enrolled", ErrNotEnrolled},
 	{"wrong-key", guard.ErrWrongKey}, {"device", hsm.ErrDevice}, {"device-closed", hsm.ErrClosed}, {"dropped", hsm.ErrHandle}, {"usage-full", usage.ErrFull}, {"not-forwarded", guard.ErrNotForwarded},
-	{"state-damaged", fsm.ErrDamaged},
+	{"state-damaged", fsm.ErrDamaged}, {"level-too-low", ErrLevelTooLow},
 }
 
 // carried is a fault as an error again: its text is the other node's, its identity is the sentinel's.

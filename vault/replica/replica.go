@@ -108,6 +108,9 @@ func (r *Replica) Complete(s *fsm.State) error {
 // State is the latest published state; immutable.
 func (r *Replica) State() *fsm.State { return r.machine.State() }
 
+// NoteServingSince is fsm.Machine.NoteServingSince.
+func (r *Replica) NoteServingSince(raise fsm.Time) { r.machine.NoteServingSince(raise) }
+
 // Applied is the index of the last entry whose effects State shows.
 func (r *Replica) Applied() uint64 { return r.State().Applied() }
 

@@ -11,28 +11,49 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
-type runner = func(line string, want int, says string) string
-
-// signOffAgain leaves a key whose first version has a sign-off that replaces a withdrawal.
-func signOffAgain(run runner, key string) {
-	for _, line := range []string{
-		"key create KEY --algorithm aes-256-gcm", "key rotate KEY", "key rotate KEY",
-		"key sign-off KEY --below 3", "key sign-off KEY --withdraw --version 1", "key sign-off KEY --below 3",
-	} {
-		run(strings.Replace(line, "KEY", key, 1), 0, "")
+// order gives commands to a node directly, as an earlier release would have accepted them at the cluster's level.
+func order(t *testing.T, c *transporttest.Cluster, commands ...fsm.Command) {
+	t.Helper()
+	for _, command := range commands {
+		if _, err := c.Node("n1").Control.OrderOnce(t.Context(), c.Admin, command); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 
-// cmd/e2e/upgrade has the refusal because of an older node.
+// createVersions creates an encryption key with a number of versions, at any feature level.
+func createVersions(t *testing.T, c *transporttest.Cluster, key fsm.KeyName, versions int) {
+	t.Helper()
+	keys := c.Node("n1").Keys
+	_, _, err := keys.Create(t.Context(), c.Admin, vaulttest.Request(), vault.NewKey{Name: key, Algorithm: hsm.AES256GCM})
+	for ; err == nil && versions > 1; versions-- {
+		_, _, err = keys.Rotate(t.Context(), c.Admin, vaulttest.Request(), key, time.Time{}, false)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// signOffAgain leaves a key whose first version has a sign-off that replaces a withdrawal.
+func signOffAgain(t *testing.T, c *transporttest.Cluster, key fsm.KeyName) {
+	t.Helper()
+	createVersions(t, c, key, 3)
+	order(t, c, fsm.SignOff{Name: key, Below: 3}, fsm.WithdrawSignOff{Name: key, Version: 1}, fsm.SignOff{Name: key, Below: 3})
+}
+
 func TestARaiseWithABadRequestIDChangesNothing(t *testing.T) {
 	c, run := atLevel(t, fsm.KeptLevel-1)
-	signOffAgain(run, "orders")
+	signOffAgain(t, c, "orders")
 	used := warrant.NewRequestID(time.Now())
-	run("key rotate orders --request-id "+used, 0, "")
+	run("key suspend orders --version 3 --reason test --request-id "+used, 0, "")
 	for id, says := range map[string]string{
 		used: "was used for another request", warrant.NewRequestID(time.Now().Add(-2 * fsm.RequestHorizon)): "is older than",
 	} {
@@ -45,9 +66,9 @@ func TestARaiseWithABadRequestIDChangesNothing(t *testing.T) {
 }
 
 func TestTheRaiseNamesTheVersionsThatItKeeps(t *testing.T) {
-	_, run := atLevel(t, fsm.KeptLevel-1)
-	signOffAgain(run, "orders")
-	signOffAgain(run, "cards")
+	c, run := atLevel(t, fsm.KeptLevel-1)
+	signOffAgain(t, c, "orders")
+	signOffAgain(t, c, "cards")
 	// This version is kept too, but a person has really decided that.
 	run("key sign-off cards --withdraw --version 2", 0, "")
 	const both = "  orders version 1\n  cards version 1\n"
@@ -75,7 +96,7 @@ func TestTheRaiseNamesTheVersionsThatItKeeps(t *testing.T) {
 
 func TestARaiseNamesWhatAnInterruptedOneHasWithdrawn(t *testing.T) {
 	c, run := atLevel(t, fsm.KeptLevel-1)
-	signOffAgain(run, "orders")
+	signOffAgain(t, c, "orders")
 	withdrawal := fsm.WithdrawSignOff{Name: "orders", Version: 1, Reason: fsm.NeededBefore}
 	if _, err := c.Node("n1").Control.Report(t.Context(), withdrawal); err != nil {
 		t.Fatal(err)
@@ -85,7 +106,7 @@ func TestARaiseNamesWhatAnInterruptedOneHasWithdrawn(t *testing.T) {
 
 func TestARaiseSaysIfItCannotNameTheVersions(t *testing.T) {
 	c, run := atLevel(t, fsm.KeptLevel-1)
-	signOffAgain(run, "orders")
+	signOffAgain(t, c, "orders")
 	token := filepath.Join(t.TempDir(), "token")
 	run("token create --name olga --out "+token, 0, "")
 	run("grant olga operator *", 0, "")

@@ -45,13 +45,12 @@ type Unusable struct {
 	Wallets []fsm.KeyName
 	// Outdated names the login providers and external CAs that admit nobody until they are set again.
 	Outdated []string
-	Level    uint32 // the cluster's feature level
 }
 
 // tellUnusable reports them, if there are any.
 func (p Progress) tellUnusable(state *fsm.State) {
 	u := Unusable{
-		Limited: slices.Collect(state.Ledger().KeysPresumedSpent()), Named: slices.Collect(state.HeldByName()), Level: state.FeatureLevel(),
+		Limited: slices.Collect(state.Ledger().KeysPresumedSpent()), Named: slices.Collect(state.HeldByName()),
 	}
 	for w := range state.Wallets().All("") {
 		u.Wallets = append(u.Wallets, w.Key)

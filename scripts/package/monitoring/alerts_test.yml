@@ -340,6 +340,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="restart-needs-custodians"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="level-too-low"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="module-hung"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="key-damaged"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="integrity-failed"}', values: 1+0x5}
@@ -399,6 +400,7 @@ tests:
         eval_time: 2m
         exp_samples:
           - {labels: '{alertname="ConclaveRestartNeedsCustodians"}', value: 1}
+          - {labels: '{alertname="ConclaveLevelTooLow"}', value: 1}
           - {labels: '{alertname="ConclaveModuleHung"}', value: 1}
           - {labels: '{alertname="ConclaveKeyDamaged"}', value: 1}
           - {labels: '{alertname="ConclaveIntegrityFailed"}', value: 1}

@@ -1,6 +1,11 @@
 package record
 
-import "github.com/conclave-vault/conclave/fsm"
+import (
+	"context"
+	"strconv"
+
+	"github.com/conclave-vault/conclave/fsm"
+)
 
 // Mentions reports whether the log has an event of a subject, between the retention point and the state. It checks no rights.
 func (k *Keeper) Mentions(s *fsm.State, subject string) (bool, error) {
@@ -20,4 +25,24 @@ func (k *Keeper) Covers(s *fsm.State, since fsm.Time) (bool, error) {
 	}
 	oldest, err := k.decodeRecord(records[0])
 	return err == nil && oldest.Time.Before(since), err
+}
+
+// RaiseToServingLevel returns the event of the raise to fsm.ServingLevel, or the zero Event if the nodes have none from a time on. It checks
+// no rights. It does not use the index of subjects, which needs the whole log, so only damage after that time can make it fail.
+func (k *Keeper) RaiseToServingLevel(ctx context.Context, s *fsm.State, since fsm.Time) (fsm.Event, error) {
+	q := EventQuery{Actions: []string{string(fsm.ActionOf(fsm.RaiseFeatureLevel{}))}, Since: since.Time()}
+	for end := s.Tree().Size; ; {
+		page, err := k.backwards(ctx, s, q, end, watchBatch)
+		for _, e := range page.Events {
+			if e.BeginsServing() {
+				return e, nil
+			}
+		}
+		if err != nil || page.Next == "" {
+			return fsm.Event{}, err
+		}
+		if end, err = strconv.ParseUint(page.Next, 10, 64); err != nil {
+			return fsm.Event{}, err
+		}
+	}
 }

@@ -22,8 +22,11 @@ func about[Name ~string](keys ...Name) (all []calendar.Entry) {
 
 // overdue has one entry for each date of some kinds that is over an hour late.
 func overdue(f Facts, kinds ...fsm.DueKind) (all []calendar.Entry) {
-	other := func(d fsm.Due) bool { return !slices.Contains(kinds, d.Kind) }
-	for _, d := range f.State.Schedule().Due(f.Now.Add(-fsm.StuckAfter), maxDates, other) {
+	late := f.Now.Add(-fsm.StuckAfter)
+	other := func(d fsm.Due) bool {
+		return !slices.Contains(kinds, d.Kind) || f.State.Schedule().AwaitsServing(d, late)
+	}
+	for _, d := range f.State.Schedule().Due(late, maxDates, other) {
 		all = append(all, about(d.Subject)...)
 	}
 	return all

@@ -99,6 +99,8 @@ type Summary struct {
 	Network      []topology.View
 	Labels       map[fsm.NodeID]string
 	FeatureLevel uint32
+	// Understood is the highest feature level that every member supports, or 0 if one does not answer. Only a status has it.
+	Understood uint32
 	// ReplicaGroups is empty unless replicas differ. The nodes of each group have equal records.
 	ReplicaGroups [][]fsm.NodeID
 }
@@ -177,6 +179,9 @@ const NodeGone = "node-gone"
 // NoNodeServes is also raised by the node that gathers a status, and by a client that gets no status. See WithOutage.
 const NoNodeServes = "no-node-serves"
 
+// LevelTooLow and LevelRaisable are also worded by the status.
+const LevelTooLow, LevelRaisable = "level-too-low", "level-raisable"
+
 // TreeDiffers also explains in a status why a node has no leader.
 const TreeDiffers = "tree-differs"
 
@@ -195,6 +200,12 @@ var overseers, custodial = []fsm.Action{fsm.ReadLog}, []fsm.Action{fsm.ReadLog, 
 var Rules = []Rule{
 	{Name: NoNodeServes, Severity: Critical, Cluster: true, hold: lookEvery / 2, // two looks in a row, which an election does not cause
 		Why: "nothing can be signed or decrypted", Next: "conclave status", what: func(f Facts) string { return f.Outage }},
+	{Name: LevelTooLow, Severity: Critical, Cluster: true,
+		Why:  "it serves no application, and runs no schedule, until the level is raised",
+		Next: fmt.Sprint("conclave level raise ", fsm.ServingLevel),
+		what: func(f Facts) string {
+			return when(f.FeatureLevel > 0 && f.FeatureLevel < fsm.ServingLevel, "the cluster is at feature level %d", f.FeatureLevel)
+		}},
 	{Name: "node-alone", Severity: Critical, hold: 10 * time.Second,
 		Why: "without a leader it soon stops using keys, and cannot accept changes", Next: "conclave status",
 		what: func(f Facts) string {
@@ -441,6 +452,13 @@ var Rules = []Rule{
 			f.RosterDiffers = roster.Version > 0 && f.Unenrolled+len(roster.Gone(f.State)) > 0
 		},
 		what: func(f Facts) string { return when(f.RosterDiffers, "the roster and the members of the cluster differ") }},
+	// A cluster may stay at its level for a while to allow a rollback, so this fails no check.
+	{Name: LevelRaisable, Severity: Notice, Cluster: true, gathered: true,
+		Why: "the cluster lacks the protections of that level; raising it ends the rollback", Next: "conclave level raise",
+		what: func(f Facts) string {
+			return when(f.FeatureLevel >= fsm.ServingLevel && f.Understood > f.FeatureLevel,
+				"every node supports feature level %d", f.FeatureLevel+1)
+		}},
 	{Name: DatacenterNeeded, Severity: Notice, Cluster: true, gathered: true,
 		Why: "no key could be used until that datacenter is back", Next: "conclave status",
 		what: func(f Facts) string { // nobody expects a cluster in one datacenter to survive its loss

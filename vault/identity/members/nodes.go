@@ -10,7 +10,6 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/health/topology"
@@ -283,51 +282,4 @@ func changeOf(c fsm.Command) string {
 		return "addresses"
 	}
 	return "hsm"
-}
-
-// RaiseFeatureLevel takes the cluster to a feature level, the next one, after every node has said that it understands it. Every node must
-// answer: one that is down may be of an older release, and would have to stop when it comes back. A level that is in force already
-// is no error. It returns the level in force and the index of the state that has it.
-func (k *Keeper) RaiseFeatureLevel(ctx context.Context, c policy.Principal, id fsm.RequestID, level uint32) (inForce uint32, index uint64, err error) {
-	if err := k.plane.Authorize(ctx, c, fsm.ActionOf(fsm.RaiseFeatureLevel{}), fsm.Resource{}); err != nil {
-		return 0, 0, err
-	}
-	if s := k.plane.State(); s.FeatureLevel() >= level {
-		return s.FeatureLevel(), s.Applied(), nil
-	}
-	cmd := fsm.RaiseFeatureLevel{Level: level}
-	if level > fsm.FeatureLevel {
-		return 0, 0, fmt.Errorf("%w: feature level %d is too new: node %s understands levels up to %d; upgrade the nodes first", control.ErrInvalid, level, k.plane.Node, fsm.FeatureLevel)
-	}
-	if cmd.Nodes, err = k.understood(ctx, k.plane.State()); err != nil {
-		return 0, 0, err
-	}
-	if k.cfg.BeforeRaise != nil {
-		// The preparation withdraws sign-offs and holds destructions, which a raise that is then refused would leave behind.
-		if err := k.plane.CheckWrite(ctx, c, id, level, cmd); err != nil {
-			return 0, 0, err
-		}
-		if err := k.cfg.BeforeRaise(ctx, level); err != nil {
-			return 0, 0, err
-		}
-	}
-	if _, err := k.plane.Write(ctx, c, id, level, cmd); err != nil {
-		return 0, 0, err
-	}
-	s := k.plane.State()
-	return s.FeatureLevel(), s.Applied(), nil
-}
-
-// understood asks every member for the newest level that it understands.
-func (k *Keeper) understood(ctx context.Context, s *fsm.State) ([]fsm.NodeLevel, error) {
-	var all []fsm.NodeLevel
-	answers, _ := k.ask(ctx, s)
-	for _, a := range answers {
-		if a.Role == unreachable {
-			return nil, fmt.Errorf("%w: node %s does not answer (%s), so it may not understand the level; bring it back, or "+
-				"remove it (%s)", control.ErrUnavailable, a.ID, a.Error, suggest.Command("conclave node remove %s", a.ID))
-		}
-		all = append(all, fsm.NodeLevel{Node: a.ID, Understands: a.Understands})
-	}
-	return all, nil
 }

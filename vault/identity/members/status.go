@@ -276,22 +276,29 @@ func (k *Keeper) StatusFor(ctx context.Context, c policy.Principal, q StatusQuer
 		st.Leader, st.Leaderless = leaderOf(st.Nodes), k.whyLeaderless(st.Nodes)
 	} else {
 		st.NeededDatacenters, st.UnsealedDatacenter = dependence(st.Nodes)
-		st.Alerts = append(st.Alerts, datacenterNotice(st)...) // notices come last
+		st.Alerts = append(st.Alerts, gatheredNotices(st)...) // notices come last
 	}
 	return st, nil
 }
 
-// datacenterNotice evaluates the condition that needs the answers of all nodes.
-func datacenterNotice(st Status) []alert.Alert {
+// gatheredNotices evaluates the conditions that need the answers of all nodes.
+func gatheredNotices(st Status) (all []alert.Alert) {
+	summary := alert.Summary{
+		NeedsOne:     len(st.NeededDatacenters) > 0 || st.UnsealedDatacenter != "",
+		FeatureLevel: st.Cluster.FeatureLevel, Understood: fsm.FeatureLevel,
+	}
 	datacenters := map[string]bool{}
 	for _, n := range st.Nodes {
 		datacenters[n.Datacenter] = true
+		summary.Understood = min(summary.Understood, n.Understands)
 	}
-	summary := alert.Summary{Datacenters: len(datacenters), NeedsOne: len(st.NeededDatacenters) > 0 || st.UnsealedDatacenter != ""}
-	if what := alert.Describe(alert.DatacenterNeeded, alert.Facts{Summary: summary}); what != "" {
-		return []alert.Alert{{Name: alert.DatacenterNeeded, What: what}}
+	summary.Datacenters = len(datacenters)
+	for _, name := range []string{alert.DatacenterNeeded, alert.LevelRaisable} {
+		if what := alert.Describe(name, alert.Facts{Summary: summary}); what != "" {
+			all = append(all, alert.Alert{Name: name, What: what})
+		}
 	}
-	return nil
+	return all
 }
 
 // takeAlerts moves the nodes' alerts into one list.

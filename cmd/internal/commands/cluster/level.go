@@ -46,13 +46,15 @@ func levelShow(e *cli.Env) *cobra.Command {
 func levelRaise(e *cli.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "raise [LEVEL]", Short: "Raise the feature level once every node runs a release that supports it",
-		Long: `Upgrade the nodes one by one, and then raise the feature level to enable the new features.
+		Long: `Upgrade all nodes, and then raise the feature level to enable the new protections and features.
 
-Without LEVEL the cluster goes to the next level, or stays where it is if there is no newer one.
+Without LEVEL the cluster goes to the next level, or stays where it is if there is no newer one. A cluster below level 6 serves no
+application, and one command takes it to 6. If the command is interrupted, repeat it.
 
 Every node must respond and support the level. This cannot be undone: an older release cannot read what the new level writes.
 
-The command also names the versions whose sign-offs a raise has withdrawn, for as long as they are kept.`,
+The command also names the versions whose sign-offs the raise to level 6 has withdrawn, for as long as they are kept, and those whose
+destruction it has postponed.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req := &vaultpb.RaiseFeatureLevelRequest{RequestId: e.Flags.RequestID}
@@ -62,40 +64,43 @@ The command also names the versions whose sign-offs a raise has withdrawn, for a
 					return cli.BadArgument(fmt.Sprintf("%q is not a feature level", args[0]), "conclave level show")
 				}
 				req.Level = uint32(level)
-				reply, err := c.RaiseFeatureLevel(cmd.Context(), req)
+			} else {
+				status, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true})
 				if err != nil {
 					return err
 				}
-				return printRaise(cmd.Context(), e, c, reply)
+				if req.Level = nextLevel(status); req.GetLevel() == status.GetFeatureLevel() {
+					e.Say("the cluster is already at feature level %d, the newest", req.GetLevel())
+				}
 			}
-			status, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true})
-			if err != nil {
-				return err
-			}
-			req.Level = nextLevel(status)
 			reply, err := c.RaiseFeatureLevel(cmd.Context(), req)
 			if err != nil {
 				return err
 			}
-			if req.GetLevel() == status.GetFeatureLevel() {
-				e.Say("the cluster is already at feature level %d, the newest", req.GetLevel())
+			if reply.GetFeatureLevel() < fsm.ServingLevel {
+				e.Say("warning: the cluster serves no application until you run: conclave level raise %d", fsm.ServingLevel)
 			}
-			// A cluster that skipped a release is more than one level behind. Each raise ends the rollback to another release.
-			status.FeatureLevel = reply.GetFeatureLevel()
-			for _, notice := range advice.LevelNotices(status) {
-				e.Say("%s", notice)
-			}
+			sayPostponed(e, reply)
 			return printRaise(cmd.Context(), e, c, reply)
 		}),
 	}
 }
 
-// nextLevel is the level after the cluster's, if this program or any node knows of one. It does not ask whether all nodes do:
-// the cluster checks that, and its refusal names the node to upgrade.
+// sayPostponed explains the list of postponed destructions in the reply to a raise.
+func sayPostponed(e *cli.Env, reply *vaultpb.RaiseFeatureLevelReply) {
+	if len(reply.GetPostponed()) > 0 {
+		e.Say("destructions that were ordered before the raise to level %d wait their whole period again, so that callers can object",
+			fsm.ServingLevel)
+		e.Say("to stop one, run: conclave key cancel-destroy KEY --version N")
+	}
+}
+
+// nextLevel is the lowest level above the cluster's at which it serves, if this program or any node knows of one. It does not ask whether
+// all nodes do: the cluster checks that, and its refusal names the node to upgrade.
 func nextLevel(s *vaultpb.StatusReply) uint32 {
 	newest := uint32(fsm.FeatureLevel)
 	for _, n := range s.GetNodes() {
 		newest = max(newest, n.GetUnderstands())
 	}
-	return min(s.GetFeatureLevel()+1, max(newest, s.GetFeatureLevel()))
+	return min(max(s.GetFeatureLevel()+1, fsm.ServingLevel), max(newest, s.GetFeatureLevel()))
 }

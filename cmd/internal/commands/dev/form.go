@@ -49,7 +49,7 @@ func (f *forming) form(ctx context.Context) error {
 		{"waiting for the cluster to answer", f.answer},
 		{"joining the other nodes", f.joinAll},
 		{master, f.genesis},
-		{"unsealing every node with two shares", f.unseal},
+		{"unsealing every node with two shares", f.unsealAndRaise},
 		{"issuing the user's certificate", f.certificates},
 		{"requesting a signature from every node", f.proveAll},
 		{"writing env.sh and user.env.sh", f.environment},
@@ -68,11 +68,17 @@ func (f *forming) form(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", s.text, err)
 		}
 	}
-	// A cluster that cannot be raised still works at its level, for example when you have joined a node of an older release to it.
-	if err := f.raise(ctx); err != nil {
-		f.say("the feature level was not raised: %v; try again with: conclave level raise", err)
+	if f.opt.masterless {
+		return f.raise(ctx)
 	}
 	return nil
+}
+
+func (f *forming) unsealAndRaise(ctx context.Context) error {
+	if err := f.unseal(ctx); err != nil {
+		return err
+	}
+	return f.raise(ctx)
 }
 
 // raise takes a cluster that an older release made to the newest feature level. All its nodes run this program.
@@ -81,9 +87,9 @@ func (f *forming) raise(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for level := status.GetFeatureLevel() + 1; level <= fsm.FeatureLevel; level++ {
+	for level := max(status.GetFeatureLevel()+1, fsm.ServingLevel); level <= fsm.FeatureLevel; level++ {
 		if _, err := f.admin.RaiseFeatureLevel(ctx, &vaultpb.RaiseFeatureLevelRequest{Level: level}); err != nil {
-			return err
+			return fmt.Errorf("raising the feature level: %w", err)
 		}
 		f.say("raised the feature level to %d; older releases can no longer start this cluster", level)
 	}

@@ -24,6 +24,7 @@ type EpochReport struct {
 	Authority    []byte // the cluster's CA certificate, DER
 	Held         bool   // some keys are held
 	LimitsHeld   bool   // the usage limits of some are
+	NeedsRaise   bool   // the cluster is below fsm.ServingLevel
 	Members      map[fsm.NodeID]EpochMember
 	Appointments []EpochAppointment  // those that are open, or done and not revoked
 	RosterSigned []fsm.CustodianName // of the open roster ceremony with the most signatures
@@ -80,6 +81,7 @@ func (h *Server) ServeEpoch(state func() *fsm.State) {
 
 func epochReport(s *fsm.State) EpochReport {
 	r := EpochReport{Authority: s.Cluster().Authority.Certificate, Held: !s.HeldSince().IsZero(), Members: map[fsm.NodeID]EpochMember{}}
+	r.NeedsRaise = !s.ServesApplications()
 	for range s.Ledger().KeysPresumedSpent() {
 		r.LimitsHeld = true
 		break

@@ -189,6 +189,9 @@ func (g *Guide) conclude(report nodesocket.EpochReport) {
 	}
 	slices.Sort(addresses)
 	g.say("\nThe cluster is running again. What is left to do:\n  - Give clients the addresses " + strings.Join(addresses, ","))
+	if report.NeedsRaise {
+		g.say("  - No application is served until an administrator runs: " + suggest.Command("conclave level raise %d", fsm.ServingLevel))
+	}
 	if absent := g.absent(report); len(absent) > 0 {
 		g.say(fmt.Sprintf("  - Send %s to the custodians who were absent at the end: %s. Their identity files still have the old "+
 			"addresses, until they run:\n  %s", g.path(requestFile), strings.Join(absent, ", "), custodiansCommand))

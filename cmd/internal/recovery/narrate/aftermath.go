@@ -1,7 +1,6 @@
 package narrate
 
 import (
-	"fmt"
 	"io"
 
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
@@ -37,13 +36,8 @@ func recounted(w io.Writer, e fsm.Recounted) {
 }
 
 func unusable(w io.Writer, e recovery.Unusable) {
-	release := "conclave key release --all --limits"
-	if e.Level < fsm.ReleaseLimitsLevel {
-		release += fmt.Sprintf("\n(That needs feature level %d, and the cluster is at level %d. First run: conclave level raise)",
-			fsm.ReleaseLimitsLevel, e.Level)
-	}
 	listKeys(w, e.Limited, "these keys are refused, because nobody knows how much of their usage limit was spent last",
-		"To make them usable, an administrator runs: "+release)
+		"To make them usable, an administrator runs: conclave key release --all --limits")
 	listKeys(w, e.Named, "these keys are held, even after a release of all keys",
 		"Read why (conclave log list --action key.hold), and release each one: conclave key release NAME")
 	listKeys(w, e.Wallets, "these wallets sign nothing until their approvers release them",

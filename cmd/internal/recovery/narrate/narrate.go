@@ -150,6 +150,10 @@ func Next(w io.Writer, begun *recovery.Begun) {
 	if !r.Begin.Complete {
 		say(w, "  conclave client-cert revoke --role user --name NAME # the administrator: repeat revocations that were lost")
 	}
+	if !now.ServesApplications() { // before the release, which a lower level refuses
+		say(w, "  conclave level raise %d                              # the administrator: no application is served until then",
+			fsm.ServingLevel)
+	}
 	if now.Cluster().Hold != nil {
 		say(w, "  conclave key release                                # the administrator: release the keys that were not revoked")
 	}
