@@ -38,7 +38,7 @@ CHANGELOG
 cp -r "$docs/man1" "$root/usr/share/man"
 "$root/usr/bin/conclave" completion bash >"$root/usr/share/bash-completion/completions/conclave"
 "$root/usr/bin/conclave" completion zsh >"$root/usr/share/zsh/vendor-completions/_conclave"
-install -m 0755 scripts/package/{postinst,prerm,postrm} "$root/DEBIAN"
+install -m 0755 scripts/package/{preinst,postinst,prerm,postrm} "$root/DEBIAN"
 glibc=$(objdump -T "$root/usr/bin/conclave" | grep -o 'GLIBC_[0-9.]*' | sort -uV | tail -n 1)
 cat >"$root/DEBIAN/control" <<CONTROL
 Package: conclave
