@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/term"
 
@@ -189,8 +190,11 @@ func readHidden(r io.Reader) ([]byte, error) {
 			clear(answer)
 			return nil, ErrInterrupted
 		case k == 8 || k == 127: // backspace, delete
-			answer = answer[:max(0, len(answer)-1)]
+			_, size := utf8.DecodeLastRune(answer)
+			clear(answer[len(answer)-size:])
+			answer = answer[:len(answer)-size]
 		case k == 21: // Ctrl-U starts again
+			clear(answer)
 			answer = answer[:0]
 		case k < ' ':
 		case len(answer) == maxAnswer:

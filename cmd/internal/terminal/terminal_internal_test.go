@@ -19,6 +19,9 @@ func TestHiddenAnswers(t *testing.T) {
 		"wrong\x15secret\r": "secret",
 		"se\x1bcret\r":      "secret",
 		"Schlüssel\r":       "Schlüssel",
+		"schö\x7fon\r":      "schon",
+		"ö🦉\x08\r":          "ö",
+		"sch\xf6\x7fon\r":   "schon", // a terminal in Latin-1
 		"\r":                "",
 	} {
 		if got, err := readHidden(strings.NewReader(typed)); err != nil || string(got) != want {
