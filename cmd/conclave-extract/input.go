@@ -88,6 +88,10 @@ func (e *extraction) readShares(backup *offline.Archive) (all []offline.Share, _
 		// Spaces may be part of a passphrase, or an editor may have added them.
 		text := offline.DecodeText(file)
 		passphrases = slices.Compact(append(passphrases, strings.TrimRight(text, "\r\n"), strings.TrimSpace(text)))
+		// Release 1.0.0-rc.1 and earlier used a file byte for byte if it was in big-endian UTF-16, or had an odd length.
+		if raw := strings.TrimRight(string(file), "\r\n"); !slices.Contains(passphrases, raw) {
+			passphrases = append(passphrases, raw)
+		}
 	}
 	for _, path := range e.shares {
 		file, err := readSmallFile(path)

@@ -11,6 +11,9 @@ import (
 	"strings"
 	"testing"
 
+	"filippo.io/age"
+	"filippo.io/age/armor"
+
 	"github.com/conclave-vault/conclave/cmd/conclave-extract/offline"
 	"github.com/conclave-vault/conclave/internal/testgate"
 )
@@ -238,6 +241,22 @@ func TestBadInputIsExplained(t *testing.T) {
 	if _, err := os.Stat(s.path("keys")); err == nil {
 		t.Error("a run that failed has made its directory")
 	}
+}
+
+func TestAnIdentityFileMadeFromTheBytesOfAPassphraseFile(t *testing.T) {
+	const file = "\xfe\xff\x00a\x00b\x00\n"
+	s := release7.copyBackup(t)
+	to := checked(age.NewScryptRecipient(strings.TrimSuffix(file, "\n")))
+	to.SetWorkFactor(1)
+	var identity bytes.Buffer
+	armored := armor.NewWriter(&identity)
+	w := checked(age.Encrypt(armored, to))
+	checked(w.Write(s.read("custodians/alice.identity")))
+	checked(0, w.Close())
+	checked(0, armored.Close())
+	s.write("custodians/alice.identity", identity.Bytes())
+	s.write("big-endian", []byte(file))
+	wantRun(t, exitOK, "ml-kem-768", s.arguments("--passphrase-file", s.path("big-endian"))...)
 }
 
 func TestAnIdentityFileWithAPassphrase(t *testing.T) {

@@ -2,9 +2,7 @@ package textfile
 
 import (
 	"bytes"
-	"encoding/binary"
 	"io"
-	"unicode/utf16"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -44,18 +42,15 @@ func (lineEnds) Transform(dst, src []byte, atEOF bool) (written, read int, err e
 
 // EncodeLike converts UTF-8 text to the encoding of the file that begins with head, so that it can be appended to that file.
 func EncodeLike(head, text []byte) []byte {
-	var order binary.AppendByteOrder
+	var order unicode.Endianness
 	switch {
 	case bytes.HasPrefix(head, []byte(wideMark)):
-		order = binary.LittleEndian
+		order = unicode.LittleEndian
 	case bytes.HasPrefix(head, []byte(bigMark)):
-		order = binary.BigEndian
+		order = unicode.BigEndian
 	default:
 		return text
 	}
-	var wide []byte
-	for _, unit := range utf16.Encode(bytes.Runes(text)) {
-		wide = order.AppendUint16(wide, unit)
-	}
+	wide, _ := unicode.UTF16(order, unicode.IgnoreBOM).NewEncoder().Bytes(text) // the encoder replaces bad input, and does not fail
 	return wide
 }

@@ -3,47 +3,34 @@ package textfile
 import (
 	"bytes"
 	"crypto/x509"
-	"encoding/binary"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
 const (
-	mark      = "\ufeff"   // the byte order mark in UTF-8
-	wideMark  = "\xff\xfe" // and in UTF-16 as Windows writes it
-	bigMark   = "\xfe\xff" // and in big-endian UTF-16
-	begin     = "-----BEGIN"
-	end       = "-----END"
-	wideBegin = "-\x00B\x00E\x00G\x00I\x00N"
+	mark     = "\ufeff"   // the byte order mark in UTF-8
+	wideMark = "\xff\xfe" // and in UTF-16 as Windows writes it
+	bigMark  = "\xfe\xff" // and in big-endian UTF-16
+	begin    = "-----BEGIN"
+	end      = "-----END"
 )
 
 // Unmarked returns a copy of a file in UTF-8, without a byte order mark at its start. A file without a mark is copied as it is.
 func Unmarked(file []byte) []byte {
-	var order binary.ByteOrder = binary.LittleEndian
-	wide, is := bytes.CutPrefix(file, []byte(wideMark))
-	if !is {
-		wide, is = bytes.CutPrefix(file, []byte(bigMark))
-		order = binary.BigEndian
+	room := len(file) // the buffer never grows, so no part of a secret stays behind
+	if !utf8.Valid(file) {
+		room += room/2 + 2 // two bytes of UTF-16, or a last odd one, become at most three
 	}
-	if !is || len(wide)%2 != 0 {
-		return bytes.Clone(bytes.TrimPrefix(file, []byte(mark)))
-	}
-	text := make([]byte, 0, len(wide)/2*3) // never grows, so no part of a secret stays behind
-	for ; len(wide) > 0; wide = wide[2:] {
-		c := rune(order.Uint16(wide))
-		if utf16.IsSurrogate(c) && len(wide) >= 4 {
-			wide = wide[2:]
-			c = utf16.DecodeRune(c, rune(order.Uint16(wide)))
-		}
-		text = utf8.AppendRune(text, c)
-	}
+	text, _, _ := transform.Append(unicode.BOMOverride(transform.Nop), make([]byte, 0, room), file) // it replaces bad input, and never fails
 	return text
 }
 
@@ -57,20 +44,11 @@ func WithoutSpace(text []byte) []byte {
 	return joined
 }
 
-// Secret returns the PIN or passphrase in a file as somebody would type it: unmarked, and without line ends after it. Spaces count. It wipes file.
-func Secret(file []byte) []byte {
-	defer clear(file)
-	if bytes.HasPrefix(file, []byte(bigMark)) { // releases used such a file byte for byte, and what it protects must still open
-		return bytes.TrimRight(bytes.Clone(file), "\r\n")
-	}
-	return bytes.TrimRight(Unmarked(file), "\r\n")
-}
-
 // PEM returns all blocks of a file (RFC 7468), none if it has none. Text between blocks is ignored. A block that cannot be read is an error, and is never skipped.
 func PEM(file []byte) (all []*pem.Block, err error) {
 	text := Unmarked(file)
 	defer clear(text)
-	if bytes.Contains(text, []byte(wideBegin)) || bytes.Contains(file, []byte(wideBegin)) && bytes.Contains(file, []byte(begin)) {
+	if hidesBlock(file, text) {
 		return nil, errors.New("a part of the text is in UTF-16, or it lacks a byte order mark; save all of it as UTF-8")
 	}
 	if bytes.IndexByte(text, '\n') < 0 { // RFC 7468 §3 also allows CR alone as a line's end
@@ -100,6 +78,14 @@ func PEM(file []byte) (all []*pem.Block, err error) {
 	}
 	wipe(all)
 	return nil, fmt.Errorf("PEM block %d is damaged or cut off; copy it again, with its BEGIN and END lines", len(all)+1)
+}
+
+// hidesBlock reports whether a file has a BEGIN line that its text lacks, because that part is not in the encoding that the file's
+// start announces. Without its zero bytes, such a line is the same in every encoding.
+func hidesBlock(file, text []byte) bool {
+	narrow := bytes.ReplaceAll(file, []byte{0}, nil)
+	defer clear(narrow)
+	return bytes.Count(narrow, []byte(begin)) > bytes.Count(text, []byte(begin))
 }
 
 // otherBegin finds the first line of RFC 4716, and one whose hyphens a mail program has changed.

@@ -24,6 +24,14 @@ func wide(text string) string {
 	return string(file)
 }
 
+func bigEndian(text string) string {
+	var file []byte
+	for _, unit := range utf16.Encode([]rune("\ufeff" + text)) {
+		file = binary.BigEndian.AppendUint16(file, unit)
+	}
+	return string(file)
+}
+
 var saved = map[string]string{
 	"plain":                 one + two,
 	"a mark":                "\ufeff" + one + two,
@@ -63,7 +71,8 @@ func TestNoBlockIsSkipped(t *testing.T) {
 	}
 	for file, want := range map[string]string{one[11:] + two: "block 1", one + two[11:]: "block 2", "\x30\x03\x02\x01\x00" + one: "binary", "—BEGIN PUBLIC KEY—\nb25l\n—END PUBLIC KEY—\n" + two: "hyphens",
 		one + two[:22]: "block 2", "": "0 PEM blocks", one + two: "2 PEM blocks",
-		one + wide(two): "UTF-16", wide(one) + two: "UTF-16", wide(one) + two + "\n": "UTF-16"} {
+		one + wide(two): "UTF-16", wide(one) + two: "UTF-16", wide(one) + two + "\n": "UTF-16",
+		wide(one)[2:]: "UTF-16", bigEndian(one)[2:]: "UTF-16", wide(one) + bigEndian(two): "UTF-16"} {
 		if _, err := textfile.One([]byte(file)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", file, err, want)
 		}
@@ -72,11 +81,30 @@ func TestNoBlockIsSkipped(t *testing.T) {
 
 func TestASecretIsWhatOneWouldType(t *testing.T) {
 	const words = " grüne 🦉 "
-	for _, text := range []string{words, words + "\n\n", "\ufeff" + words + "\r\n", wide(words + "\r\n")} {
+	for _, text := range []string{words, words + "\n\n", "\ufeff" + words + "\r\n", wide(words + "\r\n"), bigEndian(words + "\r\n")} {
 		file := []byte(text)
 		if got := textfile.Secret(file); string(got) != words || len(bytes.Trim(file, "\x00")) > 0 {
 			t.Errorf("%q is read as %q, and %q stays", text, got, file)
 		}
+	}
+}
+
+func TestEverySecretCanBePutInAFile(t *testing.T) {
+	for _, secret := range []string{"words", "\ufeffwords", wide("words"), wide("words") + "!", bigEndian("words"), "\x00\x80\xf6"} {
+		if got := textfile.LegacySecret(textfile.SecretFile([]byte(secret))); string(got) != secret {
+			t.Errorf("%q is read back as %q", secret, got)
+		}
+		if got := textfile.Secret([]byte("\ufeff" + secret)); string(got) != secret {
+			t.Errorf("after the mark of UTF-8, %q is read as %q", secret, got)
+		}
+	}
+}
+
+func TestDecodingLeavesNoSecondCopy(t *testing.T) {
+	small, large := []byte(wide("日")+"!"), []byte(wide(strings.Repeat("日", 5000))+"!")
+	allocations := func(file []byte) float64 { return testing.AllocsPerRun(1, func() { textfile.Unmarked(file) }) }
+	if got, want := allocations(large), allocations(small); got != want {
+		t.Errorf("the buffer has grown: %v allocations, want %v", got, want)
 	}
 }
 

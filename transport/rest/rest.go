@@ -16,6 +16,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -107,12 +109,9 @@ func (m *compact) Marshal(v any) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// NewDecoder implements runtime.Marshaler. It skips the byte order mark that Windows editors write, as RFC 8259 §8.1 allows.
+// NewDecoder implements runtime.Marshaler. It follows the byte order mark that Windows editors write.
 func (m *compact) NewDecoder(body io.Reader) runtime.Decoder {
-	const mark = "\xef\xbb\xbf"
-	start := make([]byte, len(mark))
-	n, _ := io.ReadFull(body, start) // the decoder meets the same error
-	values := json.NewDecoder(io.MultiReader(bytes.NewReader(bytes.TrimPrefix(start[:n], []byte(mark))), body))
+	values := json.NewDecoder(transform.NewReader(body, unicode.BOMOverride(transform.Nop)))
 	return decoder{values, body}
 }
 

@@ -77,6 +77,7 @@ func FuzzNoRequestCausesAnInternalError(f *testing.F) {
 	for _, seed := range [][3]string{
 		{"GET", "/api/v1/events:watch", ""},
 		{"POST", "/api/v1/keys/pay/eu:encrypt", "\ufeff" + `{"plaintext": "aGk=", "context": {"a": "b"}}`},
+		{"POST", "/api/v1/keys/k:encrypt", "\xff\xfe" + strings.Join(strings.Split(`{"plaintext": "aGk="}`, ""), "\x00") + "\x00"},
 		{"POST", "/api/v1/keys/k:sign", `{"data": "aGk=", "version": 1}`},
 		{"POST", "/api/v1/keys/k:rewrap", `{"ciphertext": "vault:v1:aGk="}`},
 		{"POST", "/api/v1/batch", `{"items": [{"sign": {"name": "k", "data": ""}}, {"mac": {"name": "k", "data": "aGk="}}]}`},

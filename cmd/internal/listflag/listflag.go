@@ -70,7 +70,7 @@ func Split(text string) ([]string, error) {
 
 // lines returns the lines of a text that are not blank. A text without a line end or a byte-order mark is one item, unchanged.
 func lines(text string) ([]string, error) {
-	if !strings.ContainsAny(text, "\r\n"+byteOrderMark) && !strings.HasPrefix(text, "\xff\xfe") && !strings.HasPrefix(text, "\xfe\xff") {
+	if !strings.ContainsAny(text, "\r\n"+byteOrderMark) {
 		return []string{text}, nil
 	}
 	text, err := normalised(text)

@@ -43,7 +43,7 @@ func ParsePublic(card []byte) (fsm.Custodian, error) {
 	if len(card) > maxCardBytes {
 		return fsm.Custodian{}, fmt.Errorf("%w: a public card has at most %d bytes", ErrIdentity, maxCardBytes)
 	}
-	fields := strings.Fields(strings.TrimPrefix(string(card), "\ufeff"))
+	fields := strings.Fields(string(card))
 	if err := release.CheckMagic(ErrIdentity, "the public card has layout", strings.Join(fields, " "), cardVersion+" "); err != nil {
 		return fsm.Custodian{}, err
 	}

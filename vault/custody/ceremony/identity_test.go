@@ -311,7 +311,7 @@ func FuzzDecodeIdentityNeverPanics(f *testing.F) {
 func TestPublicCard(t *testing.T) {
 	c := newIdentity(t, "alice").Public()
 	card := ceremony.EncodePublic(c)
-	for _, text := range []string{card, card + "\n", card + "\r\n", "\ufeff" + card, strings.ReplaceAll(card, " ", "\r\n")} {
+	for _, text := range []string{card, card + "\n", card + "\r\n", strings.ReplaceAll(card, " ", "\r\n")} {
 		got, err := ceremony.ParsePublic([]byte(text))
 		if err != nil {
 			t.Fatal(err)
@@ -346,7 +346,7 @@ func FuzzParsePublicRoundTrip(f *testing.F) {
 	f.Add([]byte("conclave-custodian-1 a age1 AAAA"))
 	f.Fuzz(func(t *testing.T, card []byte) {
 		c, err := ceremony.ParsePublic(card)
-		if err == nil && ceremony.EncodePublic(c) != strings.Join(strings.Fields(strings.TrimPrefix(string(card), "\ufeff")), " ") {
+		if err == nil && ceremony.EncodePublic(c) != strings.Join(strings.Fields(string(card)), " ") {
 			t.Fatal("a card has two texts")
 		}
 	})

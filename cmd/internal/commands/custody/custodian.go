@@ -174,9 +174,14 @@ func passphraseCommand(env Env) *cobra.Command {
 		Short: "Set or change the passphrase of an identity file",
 		Long: "Set or change the passphrase of an identity file: " + strength.Rule + ".\n\n" +
 			"Existing copies of the file, including any that someone else has taken, will always open with the old passphrase. Replace your " +
-			"own copies, and destroy the old ones.",
+			"own copies, and destroy the old ones.\n\n" +
+			"Release 1.0.0-rc.1 and earlier did not decode a passphrase file in big-endian or damaged UTF-16. If an identity was encrypted " +
+			"with such a file, pass that file with --legacy-encoding, once.",
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if present.legacy && !present.given() {
+				return badUsage("--legacy-encoding needs --passphrase-file or --passphrase-fd")
+			}
 			h, err := present.openOne(env, args[0])
 			if err != nil {
 				return err
@@ -201,6 +206,7 @@ func passphraseCommand(env Env) *cobra.Command {
 		},
 	}
 	present.register(cmd)
+	cmd.Flags().BoolVar(&present.legacy, "legacy-encoding", false, "read the present passphrase's file as release 1.0.0-rc.1 did")
 	next.fd, next.cmd = noDescriptor, cmd
 	cmd.Flags().StringVar(&next.file, "new-passphrase-file", "", "`file` (mode 0600) with the new passphrase (prompts if omitted)")
 	return cmd

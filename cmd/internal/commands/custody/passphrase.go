@@ -2,11 +2,13 @@ package custody
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"errors"
 	"fmt"
 	"io"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
 	"github.com/conclave-vault/conclave/cmd/internal/strength"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/internal/wholefile"
@@ -35,8 +38,8 @@ func (f *IdentityFlag) Register(cmd *cobra.Command, usage string) {
 // Open opens the identity; nil if none was given. The caller wipes it.
 func (f *IdentityFlag) Open(env Env) (*custodian.Holder, error) {
 	if f.path == "" {
-		if f.phrase.given() { // earlier releases accept this, so it is not an error
-			sayf(env, "warning: the passphrase is ignored, because --identity is not given")
+		if f.phrase.given() {
+			return nil, badUsage("a passphrase is given, but no identity that it could open; add --identity FILE, or omit the passphrase")
 		}
 		return nil, nil
 	}
@@ -64,6 +67,9 @@ type passphraseFlags struct {
 	file string
 	fd   int
 	cmd  *cobra.Command // whose context ends the waiting for the descriptor
+
+	legacy    bool // the file is read with textfile.LegacySecret
+	ambiguous bool // the file that was read has another passphrase if legacy is set
 }
 
 const noDescriptor = -1
@@ -83,7 +89,11 @@ func (f *passphraseFlags) read() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the passphrase: %w", err)
 	}
-	phrase := textfile.Secret(content)
+	decode := textfile.LegacySecret
+	if !f.legacy {
+		decode, f.ambiguous = textfile.Secret, textfile.IsAmbiguous(content)
+	}
+	phrase := decode(content)
 	if len(phrase) == 0 {
 		return nil, badUsage("the passphrase is empty")
 	}
@@ -143,6 +153,11 @@ const maxTries = 5
 func (f *passphraseFlags) open(env Env, path string, ask func() ([]byte, error)) (*custodian.Holder, error) {
 	for try := 1; ; try++ {
 		h, err := custodian.OpenHolder(path, ask)
+		if f.ambiguous && errors.Is(err, ceremony.ErrPassphrase) {
+			return nil, fmt.Errorf("%w. Release 1.0.0-rc.1 and earlier read this passphrase file differently. If one of them encrypted the "+
+				"identity, set its passphrase again: %s", err,
+				suggest.Command("conclave custodian passphrase %s --legacy-encoding --passphrase-file %s", path, cmp.Or(f.file, "FILE")))
+		}
 		if f.given() || try == maxTries || !errors.Is(err, ceremony.ErrPassphrase) {
 			return h, err
 		}
@@ -165,7 +180,7 @@ func (f *passphraseFlags) choose(cmd *cobra.Command, env Env) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		return phrase, hardToGuess(phrase)
+		return phrase, cmp.Or(checkTypable(phrase), hardToGuess(phrase))
 	}
 	if !interactive(cmd) {
 		return nil, nil
@@ -203,6 +218,14 @@ func typedTwice(ctx context.Context, env Env) (phrase []byte, slip, err error) {
 		slip = errors.New("the two passphrases differ")
 	}
 	return phrase, slip, err
+}
+
+// checkTypable refuses a new passphrase that nobody could type at the prompt, so that the identity does not depend on one file's bytes.
+func checkTypable(phrase []byte) error {
+	if bytes.ContainsFunc(phrase, func(c rune) bool { return c == 0 || c == utf8.RuneError }) {
+		return badUsage("the new passphrase is not text in UTF-8, or in UTF-16 with a byte order mark; save it as UTF-8. Nothing was written")
+	}
+	return nil
 }
 
 func hardToGuess(phrase []byte) error {

@@ -66,7 +66,8 @@ func changePINCommand() *cobra.Command {
 			}
 			defer func() { err = errors.Join(err, disconnect()) }()
 			log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))
-			if err := token.ChangePIN(cmd.Context(), cfg, node, from.read, tokenOnly, log); errors.Is(err, strength.ErrWeak) {
+			err = token.ChangePIN(cmd.Context(), cfg, node, from.read, tokenOnly, log)
+			if errors.Is(err, strength.ErrWeak) || errors.Is(err, token.ErrBigEndian) {
 				return kind.New(kind.InvalidArgument, err.Error()+"; nothing was changed", nil)
 			} else if err != nil {
 				return advised(cfg, file, err)

@@ -76,7 +76,7 @@ func initTokenCommand() *cobra.Command {
 func readSOPIN(file string) ([]byte, error) {
 	if file != "" {
 		b, err := wholefile.ReadPrivate(file, maxSOPIN)
-		return textfile.Secret(b), err
+		return textfile.LegacySecret(b), err
 	}
 	fd := int(os.Stdin.Fd())
 	if !term.IsTerminal(fd) {

@@ -119,10 +119,11 @@ var extendedKey = lazyregexp.New(`(prv|pub)[0-9A-Za-z]{20}`)
 
 // read returns the private key in PKCS #8, and puts the xpub of an HD wallet into the request.
 func (f secretFiles) read(e *cli.Env, req *vaultpb.CreateWalletRequest) (key []byte, plan chain.Plan, err error) {
-	secret, err := readSecret(e, cmp.Or(f.phrase, f.key))
+	file, err := readSecretFile(e, cmp.Or(f.phrase, f.key))
 	if err != nil {
 		return nil, plan, err
 	}
+	secret := textfile.Secret(file)
 	defer clear(secret)
 	spec := wallet.Spec{Chain: fsm.Family(req.GetChain()), Network: req.GetNetwork(), Script: req.GetScript()}
 	spec.HD = f.phrase != "" || extendedKey.Match(secret)
@@ -146,7 +147,7 @@ func (f secretFiles) read(e *cli.Env, req *vaultpb.CreateWalletRequest) (key []b
 func (f secretFiles) fromPhrase(e *cli.Env, keys chain.Keys, phrase []byte, path hd.Path) (key []byte, xpub string, err error) {
 	var passphrase []byte
 	if f.passphrase != "" {
-		if passphrase, err = readSecret(e, f.passphrase); err != nil {
+		if passphrase, err = readPassphrase(e, f.passphrase); err != nil {
 			return nil, "", err
 		}
 		defer clear(passphrase)
@@ -162,12 +163,25 @@ func (f secretFiles) fromPhrase(e *cli.Env, keys chain.Keys, phrase []byte, path
 	return keys.FromPhrase(phrase, passphrase, path)
 }
 
-func readSecret(e *cli.Env, path string) ([]byte, error) {
+// readPassphrase refuses a file that releases read differently, because every passphrase gives a wallet, and nothing shows a wrong one.
+func readPassphrase(e *cli.Env, path string) ([]byte, error) {
+	file, err := readSecretFile(e, path)
+	if err != nil {
+		return nil, err
+	}
+	if textfile.IsAmbiguous(file) {
+		clear(file)
+		return nil, cli.BadArgument("the passphrase is in big-endian or damaged UTF-16, which could give another wallet; save it as UTF-8, "+
+			"and check the address after the import", "")
+	}
+	return textfile.Secret(file), nil
+}
+
+func readSecretFile(e *cli.Env, path string) ([]byte, error) {
 	if path == cli.StandardStream && cli.IsTerminal(e.Deps.Stdin) {
 		return nil, cli.BadArgument("a terminal would show the secret as it is typed", "name its file, or pipe it into this command")
 	}
-	file, err := e.ReadInput(path, maxSecretFile, "a file with only the secret")
-	return textfile.Secret(file), err
+	return e.ReadInput(path, maxSecretFile, "a file with only the secret")
 }
 
 func singleKey(keys chain.Keys, text []byte) ([]byte, error) {

@@ -31,7 +31,7 @@ func (p PIN) Read() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the token's PIN: %w", err)
 	}
-	pin = textfile.Secret(pin)
+	pin = textfile.LegacySecret(pin) // a device counts wrong PINs, so no upgrade may read another one from the same file
 	if len(pin) < minPIN || len(pin) > maxPIN {
 		clear(pin)
 		return nil, fmt.Errorf("the token's PIN has %d bytes; %d to %d are needed", len(pin), minPIN, maxPIN)

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/system"
+	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
@@ -29,6 +30,10 @@ func Next(file string) string { return file + ".next" }
 
 // ErrInterrupted: a change of the PIN was interrupted, and which of the two opens the token is not known yet.
 var ErrInterrupted = errors.New("a change of the PIN was interrupted")
+
+// ErrBigEndian refuses a new PIN from a file in big-endian UTF-16. Such a file is used byte for byte, so nobody could type its PIN. It
+// matches hsm.ErrInput.
+var ErrBigEndian = fmt.Errorf("%w: the file with the new PIN is in big-endian UTF-16; save it as UTF-8", hsm.ErrInput)
 
 // pinLength letters and digits of 5 bits each are more than 256 bits.
 const pinLength = 52
@@ -79,9 +84,6 @@ func MadePIN(cfg config.Config) string {
 		"so keep a copy away from this disk and its backups.", cfg.HSM.PIN.File)
 }
 
-// line is a PIN as its file has it. The caller wipes it.
-func line(pin []byte) []byte { return append(bytes.Clone(pin), '\n') }
-
 // chosen refuses a PIN for a new embedded token that would be guessed: whoever has a copy of the token's file may try as many as he likes.
 func chosen(cfg config.Config, pin []byte) error {
 	if cfg.HSM.Type != config.SoftType {
@@ -129,7 +131,7 @@ func settled(source config.PIN, log *slog.Logger, use func(stored) error) error 
 
 // keep writes the PIN to its file, unless it is nil, and removes the one beside it. Where that is not possible the token is open all the same.
 func keep(file string, pin []byte, log *slog.Logger) {
-	text := line(pin) // the call owns this copy: if it is abandoned, it must not write a wiped PIN
+	text := textfile.SecretFile(pin) // the call owns this copy: if it is abandoned, it must not write a wiped PIN
 	err := stall.Write(context.Background(), file, func(*stall.Progress) error {
 		defer clear(text)
 		if pin != nil {
@@ -185,6 +187,9 @@ func ChangePIN(ctx context.Context, cfg config.Config, running PINChanger, choos
 		return err
 	}
 	defer clear(next)
+	if textfile.IsBigEndian(next) {
+		return ErrBigEndian
+	}
 	if err := chosen(cfg, next); err != nil || bytes.Equal(old, next) {
 		return err
 	}
@@ -200,7 +205,7 @@ func ChangePIN(ctx context.Context, cfg config.Config, running PINChanger, choos
 
 // changeWithFile changes the PIN of the token and of its file, in the order that settled can put right.
 func changeWithFile(ctx context.Context, token PINChanger, file string, old, next []byte) error {
-	before, after := line(old), line(next)
+	before, after := textfile.SecretFile(old), textfile.SecretFile(next)
 	defer clear(before)
 	defer clear(after)
 	if err := errors.Join(ours(file), wholefile.Replace(file, before)); err != nil { // if it cannot be replaced, that must be known now

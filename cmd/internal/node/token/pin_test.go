@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/node/token"
 	"github.com/conclave-vault/conclave/cmd/internal/strength"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
 const oldPIN, newPIN = "a pin of some length", "another one of some length"
@@ -69,6 +70,60 @@ func TestChangePIN(t *testing.T) {
 			t.Fatal(err)
 		}
 		holds(t, cfg, newPIN)
+	}
+}
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func closeOpened(opened token.Token, err error) error {
+	if err != nil {
+		return err
+	}
+	return opened.Close()
+}
+
+func TestOnlyANewPINIsRefusedInBigEndianUTF16(t *testing.T) {
+	wide := "\xfe\xff" + string(textfile.EncodeLike([]byte("\xfe\xff"), []byte(newPIN)))
+	wantRefused := func(what string, err error) {
+		t.Helper()
+		if !errors.Is(err, hsm.ErrInput) || !strings.Contains(err.Error(), "big-endian UTF-16") {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	cfg := made(t)
+	wantRefused("a change", change(t, cfg, nil, wide))
+	holds(t, cfg, oldPIN)
+
+	cfg = configuration(t)
+	noError(t, os.WriteFile(cfg.HSM.PIN.File, []byte(wide+"\n"), 0o600))
+	wantRefused("a new embedded token", closeOpened(token.OpenOrCreate(cfg, quiet)))
+	device := cfg
+	device.HSM.Type = config.PKCS11Type
+	_, err := token.Initialize(device, []byte("officer"), quiet)
+	wantRefused("a device's user", err)
+	device.HSM.PIN = configuration(t).HSM.PIN
+	_, err = token.Initialize(device, []byte(wide), quiet)
+	wantRefused("a device's officer", err)
+
+	noError(t, closeOpened(token.OpenForServer(cfg, true, quiet)))
+	noError(t, closeOpened(token.OpenOrCreate(cfg, quiet)))
+	noError(t, closeOpened(token.Open(cfg, quiet)))
+	noError(t, change(t, cfg, nil, newPIN))
+	holds(t, cfg, newPIN)
+}
+
+func TestABinaryPINThatBeginsLikeAMarkIsReadBack(t *testing.T) {
+	for _, pin := range []string{"\xff\xfe" + newPIN + "!", "\ufeff" + newPIN} {
+		cfg := made(t)
+		noError(t, change(t, cfg, nil, pin))
+		if err := closeOpened(token.Open(cfg, quiet)); err != nil {
+			t.Errorf("%q: %v", pin, err)
+		}
 	}
 }
 

@@ -23,13 +23,6 @@ import (
 
 const devicePIN = "the device's PIN"
 
-func noError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func sealingFails(t *testing.T, err error, words string) {
 	t.Helper()
 	if !errors.Is(err, softfile.ErrSealingDevice) || !strings.Contains(err.Error(), words) {

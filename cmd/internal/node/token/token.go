@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm/protection"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/internal/stall"
+	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/internal/wholefile"
 )
 
@@ -135,6 +136,9 @@ func (o opener) openOrCreate(s stored) (Token, error) {
 	case errors.Is(err, pkcs11.ErrNoKeys):
 		return found(pkcs11.Create(o.options(s), s.pin))
 	case errors.Is(err, fs.ErrNotExist) && o.cfg.HSM.Type == config.SoftType:
+		if textfile.IsBigEndian(s.pin) && !o.server { // nobody attends a server, and a replaced pod must start with the PIN that it had
+			return nil, ErrBigEndian
+		}
 		if err := chosen(o.cfg, s.pin); err != nil {
 			return nil, fmt.Errorf("%w; if the file in hsm.pin.file does not exist, it is created with a random PIN", err)
 		}
@@ -150,6 +154,9 @@ func Initialize(cfg config.Config, soPIN []byte, log *slog.Logger) (madePIN bool
 		return false, fmt.Errorf("hsm.type is %s: this command is only for a PKCS #11 token; conclave init, or joining a cluster, "+
 			"creates the embedded token", cfg.HSM.Type)
 	}
+	if textfile.IsBigEndian(soPIN) {
+		return false, fmt.Errorf("the security officer's PIN: %w", ErrBigEndian)
+	}
 	made, err := WritePIN(cfg.HSM.PIN.File)
 	if err != nil {
 		return false, err
@@ -159,6 +166,9 @@ func Initialize(cfg config.Config, soPIN []byte, log *slog.Logger) (madePIN bool
 		return made, err
 	}
 	defer clear(pin)
+	if textfile.IsBigEndian(pin) {
+		return made, fmt.Errorf("hsm.pin: %w", ErrBigEndian)
+	}
 	err = pkcs11.Initialize(newOpener(cfg, log).options(stored{role: officerPIN}), soPIN, pin)
 	if made && (errors.Is(err, hsm.ErrTokenExists) || errors.Is(err, hsm.ErrInput)) { // it opens nothing, and would count as a wrong try
 		return false, errors.Join(err, wholefile.Remove(cfg.HSM.PIN.File))
