@@ -9,8 +9,8 @@ import (
 	"github.com/conclave-vault/conclave/internal/base64bits"
 )
 
-// leastBulk is the size in bytes from which base64 uses the processor's vector instructions. On a large message, encoding/base64 takes
-// longer than the encryption. FuzzBase64 compares the two libraries.
+// leastBulk is the size in bytes from which base64 is encoded with the processor's vector instructions, which are slow to start. On a
+// large message, encoding/base64 takes longer than the encryption. FuzzBase64 compares the two libraries.
 const leastBulk = 256
 
 func appendBase64(encoding *base64.Encoding, b, data []byte) []byte {
@@ -38,7 +38,7 @@ func (r *request) plaintextOf(p *params) []byte {
 }
 
 func decodeBase64(encoding *base64.Encoding, text string) ([]byte, error) {
-	if len(text) < leastBulk || encoding != std {
+	if encoding != std {
 		return encoding.DecodeString(text)
 	}
 	return vector.StdEncoding.DecodeString(text)
