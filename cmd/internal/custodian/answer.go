@@ -41,8 +41,6 @@ func (k Knowledge) Compare(r epoch.Request, say Progress) error {
 	}
 	mark := r.Node().Fingerprint()
 	switch {
-	case k.Fingerprint == "" && r.Plan == nil: // release 0.3 shows the operator no words
-		return k.question("%s, or the fingerprint above?", wordsQuestion(r))
 	case k.Fingerprint == "":
 		return k.question("%s?", wordsQuestion(r))
 	case !ceremony.IsFingerprint(k.Fingerprint, r.Digest()) && !ceremony.IsFingerprint(k.Fingerprint, mark):

@@ -344,7 +344,7 @@ func describeChange(s *standing, c fsm.Ceremony, come string) string {
 	var b strings.Builder
 	if c.Purpose == fsm.PurposeRotation {
 		fmt.Fprintf(&b, "  A new master, generation %d. It unseals the nodes %s.\n", next.Generation, NodeNames(next))
-		b.WriteString(s.outlook() + s.modes.warning(next.Nodes) + s.modes.boundaryWarning(next.Nodes))
+		b.WriteString(s.modes.warning(next.Nodes) + s.modes.boundaryWarning(next.Nodes))
 	} else {
 		b.WriteString("  New shares of the same master.\n")
 	}

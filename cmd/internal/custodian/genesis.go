@@ -91,7 +91,6 @@ type dealing struct {
 	acted        bool           // in the latest step
 	told         string         // what it was last said to wait for
 	toldAt       time.Time
-	warned       bool // that the master key is not post-quantum
 }
 
 // look reads the ceremony: the latest genesis, then the one that this program takes part in.
@@ -319,7 +318,6 @@ func (g *dealing) run(ctx context.Context, shown *vaultpb.Ceremony) (_ *vaultpb.
 			return shown, nil
 		}
 		g.acted = false
-		g.warnOfClassical(c)
 		if err := cmp.Or(g.step(ctx, c), g.expired(c)); err != nil {
 			return nil, err
 		}

@@ -44,7 +44,7 @@ func keyInDigits(who Candidate, reader string) string {
 		who.Name, spoken(who.Key), reader)
 }
 
-// keyInWords also has the digits, because a machine with release 0.3 shows only those.
+// keyInWords also has the digits, which a script passes with --key.
 func keyInWords(what string, f fsm.Fingerprint) string {
 	return fmt.Sprintf("  Fingerprint: %s\n\nThe verification words for %s are:\n\n  %s\n\n",
 		f.Spoken("\n               "), what, ceremony.Words(f, "\n  "))

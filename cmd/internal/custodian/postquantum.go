@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -114,56 +113,15 @@ func (g *dealing) checkForm(c fsm.Ceremony, sealed []byte) error {
 	return nil
 }
 
-// outlook is the line of a rotation's question that says whether it can replace a classical master key with a post-quantum one.
-func (s standing) outlook() string {
-	switch {
-	case ceremony.IsPostQuantum(s.master.GetCommitments()):
-		return ""
-	case len(s.hybrid) == 0: // nodes publish their keys from fsm.PostQuantumLevel on
-		return "  It will not be post-quantum, because the upgrade is not complete.\n"
-	}
-	return "  It will be post-quantum only if everyone uses conclave 0.4 or later.\n"
-}
-
-// whyClassical returns why a ceremony's new master key is not post-quantum, and what must come before a rotation that is. Both are empty
-// if nothing prevents it so far. The ceremony must have a commitment that this program has made.
-func whyClassical(c fsm.Ceremony) (why, remedy string) {
-	var old []string
-	for _, e := range c.Commitments {
-		if e.Recipient == "" {
-			old = append(old, string(e.Custodian))
-		}
-	}
-	switch {
-	case len(old) == 0 || c.Purpose == fsm.PurposeCustodians:
-		return "", ""
-	case len(old) == len(c.Commitments): // the node has dropped this program's recipient too
-		return fmt.Sprint("that needs feature level ", fsm.PostQuantumLevel), "finish the upgrade (conclave help upgrade)"
-	}
-	who := strings.Join(old, ", ")
-	return "the program of " + who + " is too old", "have " + who + " install conclave 0.4 or later"
-}
-
-// warnOfClassical says once, as soon as the commitments show it, that the new master key will not be post-quantum.
-func (g *dealing) warnOfClassical(c fsm.Ceremony) {
-	committed := slices.ContainsFunc(g.participants, func(p *participant) bool { _, has := EntryOf(c, p.Name()); return has })
-	why, remedy := whyClassical(c)
-	if why == "" || !committed || g.warned || c.Phase == fsm.PhaseAborted {
-		return
-	}
-	g.warned = true
-	g.say.sayf("Warning: this master key will not be post-quantum, because %s. You can finish now and rotate it later. Otherwise press "+
-		"Ctrl-C, have %s abort the ceremony, %s, and start again.", why, opener(c), remedy)
-}
-
-// ClassicalWarning is for the end of a ceremony whose new master key is not post-quantum. It is empty after any other.
+// ClassicalWarning is for the end of a ceremony whose new master key is not post-quantum. It is empty after any other. A commitment's
+// signature does not cover the recipient, so a node could drop it, and the custodians must learn of that.
 func ClassicalWarning(c fsm.Ceremony) string {
-	why, remedy := whyClassical(c)
-	if why == "" {
+	classical := slices.ContainsFunc(c.Commitments, func(e fsm.EntropyCommitment) bool { return e.Recipient == "" })
+	if !classical || c.Purpose == fsm.PurposeCustodians {
 		return ""
 	}
-	return fmt.Sprintf("Warning: the new master key is not post-quantum, because %s. To fix that, %s, and then rotate the master key: "+
-		"conclave help rotate-master", why, remedy)
+	return "Warning: the new master key is not post-quantum. Upgrade all nodes and the custodians' programs, and then rotate the " +
+		"master key: conclave help rotate-master"
 }
 
 // rotationUndone warns that restoring the shares of a roster brings back a master key that the holder has seen replaced by a later dealing.

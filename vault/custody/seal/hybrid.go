@@ -80,16 +80,20 @@ func (k *Keeper) publishHybridKey(ctx context.Context) error {
 	return k.plane.Tell(ctx, fsm.PublishHybridKey{Node: k.plane.Node, Key: *k.hybridKey.Load()})
 }
 
-// Commit records a custodian's commitment to the entropy that they will contribute to a ceremony. The custodian's program always sends a
-// post-quantum age recipient too. Commit drops that recipient if the cluster is below fsm.PostQuantumLevel.
+// Commit records a custodian's commitment to the entropy that they will contribute to a ceremony. It must come with a post-quantum age
+// recipient, or the new master key would be classical. The state machine accepts one without, because old entries have none. Commit
+// drops the recipient if the cluster is below fsm.PostQuantumLevel.
 func (k *Keeper) Commit(ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.CommitEntropy) (fsm.Ceremony, uint64, error) {
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ActionOf(cmd), fsm.Resource{})
 	switch {
 	case err != nil:
 		return fsm.Ceremony{}, 0, err
+	case cmd.Recipient == "":
+		return fsm.Ceremony{}, 0, fmt.Errorf("%w: the custodian's program sent no post-quantum recipient; upgrade it, and run the same "+
+			"command again", control.ErrInvalid)
 	case s.FeatureLevel() < fsm.PostQuantumLevel:
 		cmd.Recipient, cmd.RecipientSignature = "", nil
-	case cmd.Recipient != "": // checked here, because the state machine does not parse keys
+	default: // checked here, because the state machine does not parse keys
 		if err := ceremony.CheckRecipient(cmd.Recipient); err != nil {
 			return fsm.Ceremony{}, 0, fmt.Errorf("%w: %w", control.ErrInvalid, err)
 		}

@@ -100,9 +100,10 @@ func TestABackupOpensWithoutConclave(t *testing.T) {
 		t.Skip("slow")
 	}
 	w := watch(t, unaltered)
-	w.oldPrograms.Store(true)
+	w.classical.Store(true)
 	w.awaitHybridKeys()
 	hold(t, w.cluster, 2, &people{cards: w.people.cards[:3], holders: w.people.holders[:3]})
+	w.classical.Store(false)
 	w.must(w.unsealBy("alice", "bob"))
 	w.Certified()
 	known := w.createKnown(vault.NewKey{Name: "aes", Algorithm: hsm.AES256GCM}, vault.NewKey{Name: "ed25519", Algorithm: hsm.Ed25519})

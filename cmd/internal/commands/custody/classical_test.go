@@ -31,11 +31,11 @@ func wantInOrder(t *testing.T, screen string, texts ...string) {
 	}
 }
 
-// classicalCluster has the master key that custodians get if one of them has an old program.
+// classicalCluster has a master key that is not post-quantum, as earlier releases made them.
 func classicalCluster(t *testing.T) *watched {
 	t.Helper()
 	w := watch(t, unaltered)
-	w.oldBob.Store(true)
+	w.classical.Store(true)
 	hold(t, w.cluster, 2, &people{cards: w.people.cards[:2], holders: w.people.holders[:2]})
 	return w
 }
@@ -49,15 +49,14 @@ func (w *watched) rotates() string {
 	return e.stderr.String() + e.text
 }
 
-func TestARotationThatStaysClassicalWarnsBeforeTheDeal(t *testing.T) {
-	wantInOrder(t, classicalCluster(t).rotates(), "post-quantum only if everyone", "alice signed",
-		"will not be post-quantum, because the program of bob", "sent the contribution", "3. Next", "have bob install")
+func TestARotationThatStaysClassicalWarns(t *testing.T) {
+	wantInOrder(t, classicalCluster(t).rotates(), "3. Next", "the new master key is not post-quantum", "conclave help rotate-master")
 }
 
 func TestTheFirstPostQuantumRotationAndItsUndoingAreAnnounced(t *testing.T) {
 	w := classicalCluster(t)
 	s := w.state()
-	w.oldBob.Store(false)
+	w.classical.Store(false)
 	wantInOrder(t, w.rotates(), "3. Next", "is now post-quantum", "rotate those keys", "log key again")
 
 	before, _ := s.Roster()

@@ -115,9 +115,9 @@ func TestDiscreteLogarithmsRevealASeedFromACurveKey(t *testing.T) {
 
 func TestDiscreteLogarithmsRevealAClassicalMasterAndNotItsSuccessor(t *testing.T) {
 	w := watch(t, unaltered)
-	w.oldPrograms.Store(true)
+	w.classical.Store(true)
 	w.firstMaster()
-	w.oldPrograms.Store(false)
+	w.classical.Store(false)
 	w.secondMaster()
 	lost, a := w.attacked()
 	wantLost(t, lost, "backup 1", "master 1", "secret 1", "share 1")

@@ -118,9 +118,8 @@ type watched struct {
 	dir    string
 	people *people
 	alter  func(fsm.NodeID, hsm.Token) hsm.Token // gives the token that a node uses
-	// oldPrograms removes the custodians' post-quantum recipients, which release 0.3 does not send.
-	oldPrograms atomic.Bool
-	oldBob      atomic.Bool // the same for one custodian
+	// classical records commitments without their post-quantum recipients, as the log of an earlier release may have them.
+	classical atomic.Bool
 
 	oracle  oracle
 	secrets map[string][][]byte // by what they are
@@ -159,8 +158,12 @@ func (w *watched) restartFile(node fsm.NodeID) string {
 }
 
 func (w *watched) intercept(ctx context.Context, in any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	if r, is := in.(*vaultpb.CommitEntropyRequest); is && (w.oldPrograms.Load() || w.oldBob.Load() && r.GetCustodian() == "bob") {
-		r.Recipient, r.RecipientSignature = "", nil
+	if r, is := in.(*vaultpb.CommitEntropyRequest); is && w.classical.Load() {
+		_, _, err := w.Node("n1").Seal.OrderCeremony(ctx, w.Admin, fsm.RequestID(r.GetRequestId()), fsm.CommitEntropy{
+			Ceremony: fsm.CeremonyID(r.GetCeremony()), Custodian: fsm.CustodianName(r.GetCustodian()), Commitment: r.GetCommitment(),
+			Signature: r.GetSignature(), RosterSignature: r.GetRosterSignature(),
+		})
+		return &vaultpb.CeremonyReply{}, err
 	}
 	w.record(apiCalls, checked(proto.Marshal(in.(proto.Message))))
 	out, err := handle(ctx, in)

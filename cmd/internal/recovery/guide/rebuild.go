@@ -71,7 +71,7 @@ func (g *Guide) advance(ctx context.Context, report nodesocket.EpochReport) (str
 	return "", nil
 }
 
-// publishPlan also writes the plan to a file of its own, which custodians with release 0.3 need.
+// publishPlan also writes the plan to a file of its own, for custodians who have answered with conclave custodian answer.
 func (g *Guide) publishPlan(report nodesocket.EpochReport) error {
 	if err := g.plan(); err != nil {
 		return err
