@@ -64,11 +64,6 @@ func (m Manifest) InRoster() bool {
 // Format is the number of the layout of backups.
 const Format = 1
 
-// verifiableLevel is the highest feature_level in the manifest of a whole backup. `backup save` verifies the file that it has saved, and
-// release 0.3 refuses a higher number there. A backup of a later level has that level in state_feature_level, which only a restore checks.
-// Increments and files of restrictions always have their true level in feature_level: no client saves them.
-const verifiableLevel = 2
-
 // Restorable returns nil unless the state belongs to a newer release. Such a backup can still be verified. ErrBackup.
 func (m Manifest) Restorable() error {
 	return release.Check(ErrBackup, "the backup is at feature level", m.Level, fsm.FeatureLevel)
@@ -81,7 +76,7 @@ const maxManifest = 64 << 20
 type manifestText struct {
 	Format     int          `json:"conclave_backup"`
 	Level      uint32       `json:"feature_level,omitempty"`
-	StateLevel uint32       `json:"state_feature_level,omitempty"`
+	StateLevel uint32       `json:"state_feature_level,omitempty"` // only read: releases 0.4 to 1.0.0-rc.1 put the true level here
 	Cluster    string       `json:"cluster"`
 	Epoch      uint32       `json:"epoch"`
 	Index      uint64       `json:"index"`
@@ -164,9 +159,6 @@ func (m Manifest) encode() ([]byte, error) {
 				each(r.Signatures, func(s fsm.RosterSignature) signatureText { return signatureText(s) }), r.Dealing, r.Generation, r.Restart, r.Exception,
 			}
 		}),
-	}
-	if m.Since == 0 && m.Level > verifiableLevel {
-		t.Level, t.StateLevel = verifiableLevel, m.Level
 	}
 	if m.IsIncrement() {
 		t.Base = hex.EncodeToString(m.Base[:])

@@ -79,10 +79,9 @@ func levelsOf(t *testing.T, file []byte) (l levels) {
 	return l
 }
 
-// `backup save` of release 0.3 fails if the manifest's feature_level is above 2.
-func TestAnOlderClientCanVerifyABackupButNotRestoreIt(t *testing.T) {
+func TestAManifestStatesItsTrueLevel(t *testing.T) {
 	c, whole, m := saved(t)
-	if got := levelsOf(t, whole); got != (levels{2, fsm.FeatureLevel}) {
+	if got := levelsOf(t, whole); got != (levels{Level: fsm.FeatureLevel}) {
 		t.Errorf("a backup has %+v", got)
 	}
 	var restrictions bytes.Buffer
