@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"os"
 	"os/exec"
@@ -149,8 +148,8 @@ func TestAnUpgradeEnablesNothing(t *testing.T) {
 		if len(set.VolumeClaimTemplates) != 1 || *pod.SecurityContext.RunAsUser != 65532 {
 			t.Errorf("%q changes the claims or the user: %v", values, set)
 		}
-		if settings[1].Name != "conclave" || !maps.Equal(settings[0].Data, settings[1].Data) {
-			t.Errorf("%q leaves the pods of chart 0.4 without their settings: %v", values, settings)
+		if len(settings) != 1 || len(settings[0].Data) != int(*set.Replicas) {
+			t.Errorf("%q does not give each pod its settings, once: %v", values, settings)
 		}
 		if delay := pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds; delay == 0 || *pod.TerminationGracePeriodSeconds != delay+30 {
 			t.Errorf("%q leaves a pod no time to stop: %v", values, pod)

@@ -62,7 +62,7 @@ nodeServices:
 
 # The setting api.names: the nodes' certificates get the DNS names of the services above, and those in extra.
 apiNames:
-  enabled: true # false for an image of 0.3 or earlier, which refuses the setting
+  enabled: true
   extra: [] # DNS names and IP addresses, such as those of a cloud load balancer
 
 # KMIP at port 5696 of every node and of the services: conclave help kmip

@@ -16,16 +16,3 @@ metadata:
   annotations: {helm.sh/resource-policy: keep}
 immutable: true
 data: {{- $settings | trim | nindent 2 }}
----
-# Only pods that a chart up to 0.4 created read this one. It keeps the content that it has in the cluster. Where Helm cannot
-# look that up, as in "helm template", it is rendered from the values that those charts knew.
-{{- $known := omit .Values "backups" "nodeConfig" }}
-{{- $_ := set $known "config" (pick .Values.config "seal" "network" "capacity" "hsm" "log" "snapshot" "traces" "usage_log" "archive" "backup" "webhooks" "files" "syslog") }}
-{{- $rendered := include "conclave.settings" (dict "Values" $known "Release" .Release) | printf "%s\n" | fromYaml }}
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: {{ $name }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "conclave.labels" . | nindent 4 }}
-data: {{- (lookup "v1" "ConfigMap" .Release.Namespace $name).data | default $rendered | toYaml | nindent 2 }}
