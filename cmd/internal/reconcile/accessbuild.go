@@ -213,10 +213,16 @@ func (p *Plan) planKeyEdits() map[string]keyFacts {
 	return written
 }
 
+// changesOnlyKeys reports whether the plan leaves the rest of the policy as it is. Call it once the edits of rules and groups are known.
+func (p *Plan) changesOnlyKeys() bool {
+	return len(p.shown()) == 0 && every(slices.Collect(maps.Keys(p.access.edits)), func(f fact) bool { return f.of == ofKey })
+}
+
 // modelAccess fills the model, once the edits of rules and groups are known. It has only what the caller may read.
 func (p *Plan) modelAccess(ctx context.Context, fresh []*vaultpb.Grant) error {
 	a, keys := p.access, p.planKeyEdits()
-	if len(a.edits) == 0 || p.want.onlyKeys && every(p.keys.Steps, func(s *step) bool { return len(s.removals) == 0 }) {
+	ofKeysAlone := p.changesOnlyKeys()
+	if len(a.edits) == 0 || ofKeysAlone && every(p.keys.Steps, func(s *step) bool { return len(s.removals) == 0 }) {
 		return nil
 	}
 	rules, errRules := p.has.rules()
@@ -239,7 +245,7 @@ func (p *Plan) modelAccess(ctx context.Context, fresh []*vaultpb.Grant) error {
 			}
 		}
 	}
-	if !p.want.onlyKeys { // otherwise only the keys that are written matter
+	if !ofKeysAlone { // otherwise only the keys that are written matter, which saves listing all the others
 		all, err := p.has.keys()
 		if err := p.has.tolerate(err, "the keys that the file omits"); err != nil {
 			return err

@@ -39,7 +39,7 @@ func (p *Plan) Writes() bool {
 // Report is the plan for programs. After Apply it has the results.
 type Report struct {
 	Items     []*step   `json:"items"`
-	Policy    []*change `json:"policy,omitzero"`
+	Policy    []*change `json:"policy"`
 	Unchanged int       `json:"unchanged"`
 	// NotCompared is for the result of Omissions.
 	NotCompared []Omission `json:"not_compared,omitzero"`
@@ -49,19 +49,12 @@ type Report struct {
 
 // Report returns the plan for programs.
 func (p *Plan) Report() Report {
-	r := Report{Items: p.keys.Steps, Unchanged: p.keys.Unchanged, Unknown: p.has.unknowns()}
-	if !p.want.onlyKeys {
-		r.Policy = p.shown()
-	}
-	return r
+	return Report{Items: p.keys.Steps, Policy: p.shown(), Unchanged: p.keys.Unchanged, Unknown: p.has.unknowns()}
 }
 
 // Describe returns the plan for people, and whether it changes rights.
 func (p *Plan) Describe() (diff, summary string, rights bool) {
 	ofKeys, summary, rights := p.keys.Describe()
-	if p.want.onlyKeys {
-		return ofKeys, summary, rights
-	}
 	var b strings.Builder
 	changes, wider, kept := 0, 0, 0
 	for _, c := range p.shown() {
@@ -77,12 +70,8 @@ func (p *Plan) Describe() (diff, summary string, rights bool) {
 }
 
 // Apply makes the changes, and says what became of them.
-func (p *Plan) Apply(ctx context.Context) (err error) {
-	if p.want.onlyKeys {
-		err = p.keys.Apply(ctx)
-	} else {
-		err = p.run(ctx)
-	}
+func (p *Plan) Apply(ctx context.Context) error {
+	err := p.run(ctx)
 	var results []string
 	for _, c := range p.shown() {
 		if results = append(results, c.Result); c.Detail != "" {

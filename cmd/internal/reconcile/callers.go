@@ -65,9 +65,7 @@ func (p *Plan) planLastUses(ctx context.Context) error {
 		for _, e := range one.edits {
 			p.access.lost(e, func(who *person, right *right, actions actionSet) { r.judge(one.use, who, right, actions) })
 		}
-		if one.use.conclude(r.since); p.want.onlyKeys { // programs may read the plan of such a file line by line
-			p.Say("note: last use of what %s loses: %s", one.name, one.use)
-		}
+		one.use.conclude(r.since)
 	}
 	return nil
 }

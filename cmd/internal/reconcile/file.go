@@ -77,7 +77,6 @@ type rulesSpec struct {
 type File struct {
 	cluster             string // empty: any
 	folders             Folders
-	onlyKeys            bool
 	classes             []*vaultpb.Class
 	groups              []groupSpec
 	providers, external []*vaultpb.ForeignAuthority
@@ -98,15 +97,15 @@ func Parse(text []byte) (*File, error) {
 		if err != nil {
 			err = fmt.Errorf("%w (a file of this size can have only keys)", err)
 		}
-		return &File{onlyKeys: true, keys: specs}, err
+		return &File{keys: specs}, err
 	}
 	if err != nil && !errors.Is(err, yamlfile.ErrDocuments) {
 		return nil, err
 	}
 	p := &File{groups: f.Groups, lists: f.Lists, keys: f.Keys}
-	p.onlyKeys = f.Classes == nil && f.Groups == nil && f.Providers == nil && f.External == nil && f.Approvals == nil && f.Denies == nil &&
+	noPolicy := f.Classes == nil && f.Groups == nil && f.Providers == nil && f.External == nil && f.Approvals == nil && f.Denies == nil &&
 		f.Grants == nil && f.Templates == nil && f.Lists == nil && f.Wallets == nil
-	if p.onlyKeys && f.Keys == nil {
+	if noPolicy && f.Keys == nil {
 		return nil, errors.New("it must be one YAML document with a list named keys, or with other sections of a policy")
 	}
 	if f.Cluster != nil {

@@ -9,7 +9,7 @@ import (
 )
 
 // checkFolders refuses a file whose folders have rules that the caller may not read. The cluster leaves those out of a
-// listing, so the plan would find nothing to change. A file without folders only gets a note, as in earlier releases.
+// listing, so the plan would find nothing to change. A file without folders only gets a note.
 func (p *Plan) checkFolders(context.Context) error {
 	folders := p.want.folders
 	if len(folders.entry()) == 0 {

@@ -49,7 +49,6 @@ type step struct {
 	first     *Spec        // the part of want that only restricts, until it is written; nil: there is none
 	unchecked bool         // its new class was not in the cluster when the plan was made
 	written   *vaultpb.Key // as write left it
-	locked    bool         // a lockdown covers it
 	err       error        // of its latest write
 }
 
@@ -93,12 +92,12 @@ func (p *Plan) compareKeys(ctx context.Context, specs []Spec) ([]*step, error) {
 		return nil, err
 	}
 	slices.Sort(users)
-	if p.want.onlyKeys { // else the file may bring the providers
+	if len(p.want.providers)+len(p.want.external) == 0 { // otherwise the file may bring the users' providers
 		p.Host.WarnOfUsers(ctx, usersLabel(slices.Compact(users)))
 	}
 	err := p.Each(ctx, len(steps), func(i int) error { return steps[i].Record(keybatch.Open, "", p.planKey(ctx, steps[i])) })
 	p.sayFailures(steps)
-	if err == nil && (!p.want.onlyKeys || slices.ContainsFunc(steps, func(s *step) bool { return s.locked })) {
+	if err == nil {
 		err = p.noteLockdowns()
 	}
 	var assigned, destroying []string
@@ -149,11 +148,8 @@ func (p *Plan) sayFailures(steps []*step) {
 
 func conflict(why string) error { return kind.New(kind.Conflict, why, nil) }
 
-// lacks stops a file of keys. It does not stop a policy, because a wallet needs the policy's groups and lists before it can be created.
-func (p *Plan) lacks(s *step, why string) error {
-	if p.want.onlyKeys {
-		return conflict(why)
-	}
+// lacks does not stop the plan, because a key such as a wallet may need the file's groups and lists before it can be created.
+func (s *step) lacks(why string) error {
 	s.missing = conflict(why)
 	return nil
 }
@@ -163,11 +159,11 @@ func (p *Plan) planKey(ctx context.Context, s *step) error {
 	have, want := SpecOf(reply.GetKey()), &s.want
 	switch {
 	case kind.Of(err) == kind.NotFound && !want.kind().Applied:
-		return p.lacks(s, cmp.Or(want.kind().CreatedBy, "it is "+want.kind().Noun+", which apply cannot create: create it first"))
+		return s.lacks(cmp.Or(want.kind().CreatedBy, "it is "+want.kind().Noun+", which apply cannot create: create it first"))
 	case kind.Of(err) == kind.NotFound && want.Imported && want.kind().Marks.Derivation != fsm.DerivationNone:
-		return p.lacks(s, "it is marked as imported, so it cannot be generated: import it first, see conclave help move-from-vault")
+		return s.lacks("it is marked as imported, so it cannot be generated: import it first, see conclave help move-from-vault")
 	case kind.Of(err) == kind.NotFound && want.Imported:
-		return p.lacks(s, "it is marked as imported, so it cannot be generated: run conclave key import first")
+		return s.lacks("it is marked as imported, so it cannot be generated: run conclave key import first")
 	case kind.Of(err) == kind.NotFound:
 		s.Action, want.Class = "create", cmp.Or(want.Class, new(fsm.ClassStandard))
 	case err != nil:
@@ -189,7 +185,7 @@ func (p *Plan) planKey(ctx context.Context, s *step) error {
 	case differs(have.Exportable, want.Exportable) && *want.Exportable:
 		return conflict("it is not exportable, and that cannot change: give the new key another name")
 	default:
-		s.Action, s.have, s.locked = "update", &have, reply.GetKey().GetLockdown() != ""
+		s.Action, s.have = "update", &have
 		if want.Labels != nil && have.Labels[transit.DerivedLabel] == "true" && want.Labels[transit.DerivedLabel] != "true" {
 			p.Say("warning: without the label %s=true, Vault's API no longer demands a context for %s", transit.DerivedLabel, s.Name)
 		}
@@ -265,8 +261,6 @@ func (p *Plan) planMove(ctx context.Context, s *step) (err error) {
 	lowered := check.GetLowered()
 	guarded := len(slices.DeleteFunc(slices.Clone(lowered), fsm.ReasonSufficesToLower)) > 0
 	switch {
-	case guarded && p.want.onlyKeys && (p.DryRun || !p.ChangeRights):
-		return kind.New(kind.NeedsApproval, "its new class lowers controls, which needs approval"+s.seeMove(), nil)
 	case len(check.GetBreaks())+len(check.GetFollows()) > 0:
 		return s.errByHand(check)
 	case len(lowered) > 0 && !guarded && p.Reason == "" && !p.DryRun:
@@ -282,7 +276,7 @@ func (p *Plan) planMove(ctx context.Context, s *step) (err error) {
 		case !g.GetDeny() && scope == fsm.ScopeOfClass(to):
 			gains = append(gains, g.GetId())
 		case !g.GetDeny() || scope != fsm.ScopeOfClass(from):
-		case !p.want.onlyKeys && !p.mayLeave(g):
+		case !p.mayLeave(g):
 			return conflict(fmt.Sprintf("in class %s it would escape deny %s, which is not in the file: add that deny, or pass --lift %[2]s",
 				to, g.GetId()))
 		default:

@@ -40,7 +40,7 @@ func TestManifestsAreReadStrictly(t *testing.T) {
 // A user loses the key while somebody reads the plan. The plan must not give it back.
 func TestAnOldPlanIsRefused(t *testing.T) {
 	c, ctx := transporttest.Start(t).Client(nil), t.Context()
-	a := newPlanner(ctx, c, &File{onlyKeys: true}, testOptions())
+	a := newPlanner(ctx, c, &File{}, testOptions())
 	labels := []*vaultpb.Label{usersLabel([]string{"thief"})}
 	_, created := c.CreateKey(ctx, &vaultpb.CreateKeyRequest{Name: "a", Algorithm: "ed25519", Labels: labels})
 	steps, planned := a.compareKeys(ctx, []Spec{{Name: "a", Algorithm: "ed25519", Users: []string{"thief", "app"}}})

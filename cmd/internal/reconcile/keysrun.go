@@ -3,7 +3,6 @@ package reconcile
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,7 +17,7 @@ import (
 type keyPlan struct {
 	Steps     []*step
 	Unchanged int
-	Missing   map[string]error // by name: keys of a policy that someone must create or import
+	Missing   map[string]error // by name: keys that someone must create or import
 
 	whole  *Plan
 	failed error // in Finish
@@ -46,17 +45,14 @@ func (p *keyPlan) Describe() (diff, summary string, rights bool) {
 		if s.have == nil {
 			mark, created = "+", created+1
 		}
-		// With a file of release 0.3's form, leaving a lockdown needs its approval, but no flag that it did not need then.
-		if slices.ContainsFunc(s.Changes, func(d Difference) bool { return d.Rights && (d.Field != "lockdown" || !p.whole.want.onlyKeys) }) {
+		if slices.ContainsFunc(s.Changes, func(d Difference) bool { return d.Rights }) {
 			others++
 		}
 		fmt.Fprintf(&b, "%s %s\n", mark, s.Name)
 		for _, d := range s.Changes {
 			b.WriteString(d.String())
 		}
-		if !p.whole.want.onlyKeys {
-			b.WriteString(s.LastUse.line())
-		}
+		b.WriteString(s.LastUse.line())
 	}
 	const format = "Keys: %d to create, %d to update (%d with other rights), %d unchanged."
 	return b.String(), fmt.Sprintf(format, created, len(p.Steps)-created, others, p.Unchanged), others > 0
@@ -227,31 +223,11 @@ func (p *keyPlan) Finish(ctx context.Context) error {
 	return p.failed
 }
 
-// Apply restricts, and then goes on with every key that it can.
-func (p *keyPlan) Apply(ctx context.Context) error {
-	err := p.Restrict(ctx)
-	if keybatch.StopsAll(err) || ctx.Err() != nil {
-		return err
-	}
-	for {
-		writes := p.whole.access.writes
-		var later deferral
-		if rest := p.Finish(ctx); !errors.As(rest, &later) {
-			return p.worst(cmp.Or(err, rest))
-		} else if p.whole.access.writes == writes {
-			return p.worst(cmp.Or(err, later.failed, errNoOrder(ofKeys)))
-		}
-	}
-}
-
 // SumUp says what became of the keys, and counts them together with other results. If err is not nil, it returns an error of the same kind.
 func (p *keyPlan) SumUp(others []string, err error, again string) error {
-	left := slices.DeleteFunc(slices.Clone(p.Steps), func(s *step) bool { return s.Finished() || s.Detail == "" || keybatch.StopsAll(s.err) })
-	for _, s := range left {
-		if !p.whole.want.onlyKeys {
+	for _, s := range p.Steps {
+		if !s.Finished() && s.Detail != "" && !keybatch.StopsAll(s.err) {
 			p.whole.Say("key %s: %s", s.Name, s.Detail)
-		} else if len(left) > 1 { // a single one is named by the command's error
-			p.whole.Say("%s: %s", s.Name, s.Detail)
 		}
 	}
 	var results []keyResult

@@ -37,7 +37,7 @@ func (p *Plan) knownGroups(ctx context.Context, rules, fresh []*vaultpb.Grant) (
 }
 
 // membersThrough asks who holds one of a group's grants. An empty result does not prove that the group is empty: the
-// call may have failed, and an older node does not report through which group someone holds a grant.
+// call may have failed.
 func (p *Plan) membersThrough(ctx context.Context, rules []*vaultpb.Grant) (members []string) {
 	for _, g := range rules {
 		rule := ruleOf(g)

@@ -191,7 +191,7 @@ func (p *Plan) planKeys(ctx context.Context) (err error) {
 	for _, g := range p.want.denies {
 		p.keepsDeny[ruleKey(g)] = true
 	}
-	if p.keys, err = newKeyPlan(ctx, p, p.want.keys); err != nil || p.want.onlyKeys {
+	if p.keys, err = newKeyPlan(ctx, p, p.want.keys); err != nil {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.keys.Missing)) {

@@ -178,7 +178,7 @@ func TestAnIncompleteRecordStopsARemoval(t *testing.T) {
 		answer *vaultpb.VersionDependants
 		stops  bool
 	}{
-		"an older node":    {nil, true},
+		"a failed call":    {nil, true},
 		"a gap":            {&vaultpb.VersionDependants{Key: "a/x", Obstacles: []string{"gap"}}, true},
 		"a gap elsewhere":  {&vaultpb.VersionDependants{Key: "ab", Obstacles: []string{"gap"}}, false},
 		"hidden callers":   {&vaultpb.VersionDependants{Key: "a/x", Obstacles: used, CallersHidden: true}, true},
@@ -190,7 +190,7 @@ func TestAnIncompleteRecordStopsARemoval(t *testing.T) {
 			if _, is := req.(*vaultpb.ListDependantsRequest); !is {
 				return handle(ctx, req)
 			} else if tc.answer == nil {
-				return nil, kind.New(kind.Unsupported, "unknown method", nil)
+				return nil, kind.New(kind.Denied, "refused", nil)
 			}
 			return &vaultpb.ListDependantsReply{Items: []*vaultpb.VersionDependants{tc.answer}}, nil
 		})

@@ -71,14 +71,11 @@ func wholePath(scope fsm.Scope) string {
 
 // tolerate lets a plan continue after a refused read, and records what is therefore unknown. It returns other errors.
 func (v *visibility) tolerate(err error, what string) error {
-	switch kind.Of(err) {
-	case kind.Denied:
-		v.noteUnknown(what)
-		return nil
-	case kind.Unsupported: // a node of release 0.1 has no rules or groups
-		return nil
+	if kind.Of(err) != kind.Denied {
+		return err
 	}
-	return err
+	v.noteUnknown(what)
+	return nil
 }
 
 func (v *visibility) noteUnknown(what string) {
