@@ -41,8 +41,8 @@ func (c *checkup) archiveDirectory(name string, every time.Duration) Result {
 		return fail(name, fmt.Sprintf("%s: %v", a.Directory, err),
 			"create or mount it, writable by the node's user; the node does not create it, because that would hide a missing mount")
 	}
-	if disk, _ := sharedDisk(c.host, a.Directory, existing(c.cfg.DataDir)); disk != "" {
-		return warn(name, fmt.Sprintf("%s is on the data directory's disk (%s): it fills that disk, and is lost with it", a.Directory, disk), "name a directory on another disk or machine in archive.directory")
+	if risk := c.riskToCopies(a.Directory); risk != "" {
+		return warn(name, risk, "name a directory on another disk or machine in archive.directory")
 	}
 	return good(name, "every %s, to %s", every, a.Directory)
 }

@@ -8,7 +8,7 @@ import (
 )
 
 func TestArchive(t *testing.T) {
-	c := healthy(t)
+	c := mounted(t, firstDisk, secondDisk)
 	is(t, c.archive(), Warn, "has no archive")
 	c.cfg.Witness = true
 	is(t, c.archive(), NotApplicable, "witness")

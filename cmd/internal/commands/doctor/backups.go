@@ -38,8 +38,8 @@ func (c *checkup) backupDirectory() Result {
 		return fail(name, fmt.Sprintf("%s: %v", b.Directory, err),
 			"create or mount it, writable by the node's user; the node does not create it, because that would hide a missing mount")
 	}
-	if disk, _ := sharedDisk(c.host, b.Directory, existing(c.cfg.DataDir)); disk != "" {
-		return warn(name, fmt.Sprintf("%s is on the data directory's disk (%s), and is lost with it", b.Directory, disk), "name a directory on another disk or machine in backup.directory")
+	if risk := c.riskToCopies(b.Directory); risk != "" {
+		return warn(name, risk, "name a directory on another disk or machine in backup.directory")
 	}
 	return good(name, "every %s, to %s; %d are kept", b.Every, b.Directory, b.Keep)
 }

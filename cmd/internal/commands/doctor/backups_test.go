@@ -9,7 +9,7 @@ import (
 )
 
 func TestBackups(t *testing.T) {
-	c := healthy(t)
+	c := mounted(t, firstDisk, secondDisk)
 	is(t, c.backups(), Warn, "no automatic backups")
 	dir := t.TempDir()
 	c.cfg.Backup = config.Backup{Every: 24 * time.Hour, Directory: dir, Keep: 7}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm/protection"
 	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -66,8 +65,8 @@ func deviceBoundary(nodes []*vaultpb.NodeStatus) Result {
 	if !slices.ContainsFunc(nodes, advice.HasDevice) {
 		return absent(name, "no node keeps its keys in a device")
 	}
-	if gaps := advice.BoundaryGaps(nodes); gaps != "" { // a warning would make --strict fail for a released default
-		return Result{Name: name, Status: NotApplicable, Found: gaps, Advice: advice.BoundaryRemedy}
+	if gaps := advice.BoundaryGaps(nodes); gaps != "" {
+		return warn(name, gaps, advice.BoundaryRemedy)
 	}
 	return good(name, "the master key passes through the nodes' processes only in ceremonies")
 }
@@ -79,8 +78,6 @@ func masterKey(s *vaultpb.StatusReply) Result {
 		return absent(name, "it has not been generated yet")
 	case s.GetMasterPostQuantum():
 		return good(name, "post-quantum")
-	case s.GetFeatureLevel() < uint32(fsm.PostQuantumLevel): // no rotation would help yet
-		return absent(name, "classical until the upgrade is complete: conclave help upgrade")
 	}
 	return warn(name, "classical: a quantum computer could open the backups", "rotate it: conclave help rotate-master")
 }

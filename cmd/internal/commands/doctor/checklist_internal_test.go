@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/conclave-vault/conclave/hsm/protection"
@@ -22,21 +21,13 @@ func TestTheClustersChecklist(t *testing.T) {
 	is(t, checklist(s)[0], Warn, "PIN only: n1; sealed keystore: n2")
 	is(t, checklist(s)[1], Warn, "persistent: n1")
 
-	s.MasterGeneration, s.FeatureLevel = 1, 2
-	is(t, checklist(s)[2], NotApplicable, "classical")
-	s.FeatureLevel = 3
+	s.MasterGeneration = 1
 	is(t, checklist(s)[2], Warn, "classical")
 	s.MasterPostQuantum = true
 	is(t, checklist(s)[2], OK, "post-quantum")
 
 	n1.Hsm, n2.Hsm = "Luna", "Luna"
-	if r := newReport("", "", true, checklist(s)); !r.OK || !strings.Contains(r.text(), "controls n2 (seal: peers) can") {
-		t.Errorf("--strict must pass, and name n2:\n%s", r.text())
-	}
-	if r := newReport("", "", true, checklist(s)); !strings.Contains(r.text(), "NOTE  device boundary") ||
-		r.Checks[3].Status != NotApplicable {
-		t.Errorf("only the text must mark the gap: %+v\n%s", r.Checks[3], r.text())
-	}
+	is(t, checklist(s)[3], Warn, "controls n2 (seal: peers) can", "conclave help device-boundary")
 	n2.Seal = "ceremony"
 	is(t, checklist(s)[3], OK, "only in ceremonies")
 }

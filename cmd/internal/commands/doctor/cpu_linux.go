@@ -11,7 +11,7 @@ import (
 // cpuSample is ten scheduler periods of the default length.
 const cpuSample = time.Second
 
-// cpu reports a shortage as a note. A warning would make --strict fail whenever the machine is busy.
+// cpu only notes a shortage of this command, because the server may get other limits than the command has.
 func (c *checkup) cpu(sleep func(time.Duration)) Result {
 	const name = "CPU"
 	meter := cpuwait.Meter{Root: os.DirFS(c.root), Process: "self"}
@@ -28,8 +28,10 @@ func (c *checkup) cpu(sleep func(time.Duration)) Result {
 	if shortage == "" {
 		return good(name, "the kernel reports no shortage of CPU time for %s", who)
 	}
-	return Result{
-		Name: name, Status: NotApplicable, Found: who + " is short of CPU time: " + shortage,
-		Advice: "raise the CPU limit, or move other work away; the shortage can cause the alerts disk-slow and link-impaired",
+	result := warn(name, who+" is short of CPU time: "+shortage,
+		"raise the CPU limit, or move other work away; the shortage can cause the alerts disk-slow and link-impaired")
+	if c.server == 0 {
+		result.Status = NotApplicable
 	}
+	return result
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -150,10 +151,17 @@ func (c *checkup) dataDir() Result {
 	}
 	mode := info.Mode().Perm()
 	owner, _ := ownerOf(dir) // it was just there
+	above := filepath.Dir(filepath.Clean(dir))
+	ownerAbove, _ := ownerOf(above)
 	switch user := os.Geteuid(); {
 	case mode&permGroupRest != 0:
 		return fail(name, fmt.Sprintf("%s has mode %04o: other users can access it", dir, mode),
 			suggest.Command("chmod 700 %s", dir))
+	case ownerAbove != 0 && ownerAbove != owner:
+		return fail(name, fmt.Sprintf("another user can replace %s, because they own %s", dir, above), suggest.Command("chown root %s", above))
+	case writableByOthers(above):
+		return fail(name, fmt.Sprintf("other users can replace %s, because they can write %s", dir, above),
+			suggest.Command("chmod go-w %s", above))
 	case owner != user:
 		return warn(name, fmt.Sprintf("%s belongs to user %d and this is user %d", dir, owner, user),
 			"run this as the user who runs the server, or: "+suggest.Command("chown -R USER %s", dir))

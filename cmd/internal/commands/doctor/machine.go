@@ -37,17 +37,11 @@ const (
 // steady are clock sources that are read in the processor: fast, of one rate, and the same on every core.
 var steady = []string{"tsc", "arch_sys_counter", "timebase", "tod"}
 
-// steadyInGuests are as fast and steady, except while the hypervisor stops the machine.
-var steadyInGuests = []string{"kvm-clock", "hyperv_clocksource_tsc_page", "xen"}
-
 func (c *checkup) clocks() []Result {
 	return []Result{c.clockSource(), c.hypervisor(), c.resolution(), c.suspended(), c.synchronised(), c.wallClock()}
 }
 
-// clockSource accepts a hypervisor's source, because a warning would change the exit code of --strict.
-func (c *checkup) clockSource() Result { return c.judgeClockSource(false) }
-
-func (c *checkup) judgeClockSource(production bool) Result {
+func (c *checkup) clockSource() Result {
 	const name, dir = "clock source", "/sys/devices/system/clocksource/clocksource0/"
 	current, err := c.read(dir + "current_clocksource")
 	if err != nil {
@@ -61,9 +55,6 @@ func (c *checkup) judgeClockSource(production bool) Result {
 	flaw := "slow to read, or not steady"
 	if bootclock.StopsWithGuest(current) {
 		flaw = "may stand still while the hypervisor stops this machine"
-		if !production && slices.Contains(steadyInGuests, current) {
-			return good(name, "%s; it %s", found, flaw)
-		}
 	}
 	return warn(name, found+": "+flaw+"; serving leases are measured with it",
 		"use tsc: echo tsc > "+dir+"current_clocksource; if the kernel disabled tsc, dmesg | grep -i "+

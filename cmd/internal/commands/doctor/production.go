@@ -11,7 +11,6 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/transport/client"
-	"github.com/conclave-vault/conclave/transport/since"
 )
 
 const productionHelp = "With --production, check the whole cluster of the current context instead, as an administrator. The report " +
@@ -78,10 +77,8 @@ func (f finding) withNext(next string) finding {
 
 func (f finding) open() bool { return f.State == stateMissing || f.State == stateUnseen }
 
-func (d deployment) unseenAdvice() string {
-	return "the node is down, waits for a mount, or cannot find this out" + since.StorageChecks.OrOlder(d.status) +
-		"; check it yourself, beginning on its machine with: conclave doctor --config FILE"
-}
+const unseenAdvice = "the node is down, waits for a mount, or cannot find this out; check it yourself, beginning on its machine with: " +
+	"conclave doctor --config FILE"
 
 // outOfSight is what leaves no trace in the cluster, and so has no effect on the exit code.
 var outOfSight = []string{
@@ -115,7 +112,7 @@ func assess(d deployment, accepted []string) readiness {
 		f := r.check(d)
 		f.Name = r.name
 		if f.State == stateUnseen {
-			f.Next = d.unseenAdvice()
+			f.Next = unseenAdvice
 		}
 		if f.open() {
 			f.Next = cmp.Or(f.Next, r.next)

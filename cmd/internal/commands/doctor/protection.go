@@ -26,11 +26,12 @@ const (
 // keyProtection reports the node's protection level. It reads only the keystore's header, so it also works beside a running node.
 func (c *checkup) keyProtection() Result {
 	if c.cfg.HSM.Type != config.SoftType {
-		r := good(protectionName, "%s: %s", protection.KeysInDevice, c.cfg.HSM.PKCS11.Module)
+		found := fmt.Sprintf("%s: %s", protection.KeysInDevice, c.cfg.HSM.PKCS11.Module)
 		if !c.cfg.Witness && advice.ReadsMaster(c.cfg.Seal) {
-			r.Found += "; with seal: peers, an attacker who controls this node can still copy every key (conclave help device-boundary)"
+			return warn(protectionName, found+"; with seal: peers, an attacker who controls this node can still copy every key",
+				advice.BoundaryRemedy)
 		}
-		return r
+		return good(protectionName, "%s", found)
 	}
 	model, err := token.Model(c.cfg)
 	switch {

@@ -18,7 +18,10 @@ func TestATPMIsSuggested(t *testing.T) {
 	c.root = files(t, map[string]string{"sys/class/tpm/tpm0/tpm_version_major": "2\n"})
 	is(t, c.keyProtection(), Warn, "PIN only", "hsm.soft.sealed_by.tpm")
 	c.cfg.HSM.Type = config.PKCS11Type
+	c.cfg.Seal = "ceremony"
 	is(t, c.keyProtection(), OK, "keys in device")
+	c.cfg.Seal = "peers"
+	is(t, c.keyProtection(), Warn, "keys in device", "can still copy every key")
 }
 
 func TestEachStepOfSealingIsReported(t *testing.T) {

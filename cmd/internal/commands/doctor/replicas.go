@@ -10,7 +10,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -38,7 +37,7 @@ func replicas(s *vaultpb.StatusReply) Result {
 		return fail(replicasName, strings.Join(append([]string{differ}, skipped...), "; "), replicasAdvice)
 	}
 	if c == nil {
-		return absent(replicasName, "not compared yet%s", since.CompareReplicas.OrOlder(s))
+		return absent(replicasName, "not compared yet")
 	}
 	when := plain.Stamp(c.GetBeganAt().AsTime())
 	if len(c.GetCompared()) < 2 && len(skipped) == 0 {
@@ -60,7 +59,7 @@ func (d deployment) replicas() finding {
 		if differ := advice.ReplicasDiffer(d.status); differ != "" {
 			return missing("%s", differ)
 		}
-		return finding{State: stateSkipped, Found: "not compared: the leader gave no result" + since.CompareReplicas.OrOlder(d.status)}
+		return finding{State: stateSkipped, Found: "not compared: the leader gave no result"}
 	}
 	r := replicas(d.compared)
 	if r.Status == Fail {

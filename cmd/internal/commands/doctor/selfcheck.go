@@ -13,7 +13,7 @@ import (
 // look unreachable.
 const selfCheckTimeout = time.Second
 
-// These name the checks of where a node keeps its files. Nodes of release 0.6 do not report them.
+// These name the checks of where a node keeps its files.
 const (
 	dataStorageName    = "data storage"
 	pinStorageName     = "PIN storage"

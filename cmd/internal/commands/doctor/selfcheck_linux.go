@@ -15,7 +15,7 @@ func (c *checkup) self() []Result {
 	if c.cfg.HSM.Type == config.SoftType {
 		lock = c.memoryLock()
 	}
-	results := []Result{c.dataStorage(), c.pinLocation(), c.pinStorage(), lock, c.swap(), c.judgeClockSource(true), c.suspended(),
+	results := []Result{c.dataStorage(), c.pinLocation(), c.pinStorage(), lock, c.swap(), c.clockSource(), c.suspended(),
 		c.backups(), c.archive(), c.remoteReceivers()}
 	if c.cfg.Backup.Wanted() {
 		results = append(results, c.copyStorage(backupStorageName, c.cfg.Backup.Directory))

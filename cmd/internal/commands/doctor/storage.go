@@ -4,18 +4,16 @@ package doctor
 
 import (
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/conclave-vault/conclave/cmd/internal/node/config"
-	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
-// The checks in this file are only for doctor --production, because a new warning would change the exit code of doctor --strict.
-// They have names of their own, so that a node whose release lacks them reports nothing, which is not taken as a pass.
+// The checks in this file are a node's report for doctor --production. They differ from those of doctor --config in one way: storage that
+// the kernel cannot trace to a disk is reported as unknown, which production does not take as a pass.
 
 // medium is what a file system keeps its files on.
 type medium int
@@ -67,6 +65,17 @@ func (c *checkup) untraceable(path string) string {
 	return ""
 }
 
+// riskToCopies returns why backups or an archive in a directory would be lost with the node, or "" if no such reason is known.
+func (c *checkup) riskToCopies(dir string) string {
+	if c.mediumOf(dir) == onMemory {
+		return dir + " is in memory, and is lost at power-off"
+	}
+	if disk, _ := sharedDisk(c.host, dir, existing(c.cfg.DataDir)); disk != "" {
+		return fmt.Sprintf("%s is on the data directory's disk (%s): it fills that disk, and is lost with it", dir, disk)
+	}
+	return ""
+}
+
 // copyStorage checks that backups or an archive would outlive the node's disk. An empty directory means that a command gets them.
 func (c *checkup) copyStorage(name, dir string) Result {
 	const advice = "name a directory on another disk or machine"
@@ -74,11 +83,8 @@ func (c *checkup) copyStorage(name, dir string) Result {
 		return good(name, "with a command, whose destination is not checked")
 	}
 	return unlessHung(name, dir, func() Result {
-		if c.mediumOf(dir) == onMemory {
-			return warn(name, dir+" is in memory, and is lost at power-off", advice)
-		}
-		if disk, _ := sharedDisk(c.host, dir, c.cfg.DataDir); disk != "" {
-			return warn(name, fmt.Sprintf("%s is on the data directory's disk (%s)", dir, disk), advice)
+		if risk := c.riskToCopies(dir); risk != "" {
+			return warn(name, risk, advice)
 		}
 		if why := c.untraceable(dir); why != "" {
 			return absent(name, "%s", why)
@@ -110,16 +116,6 @@ func (c *checkup) dataStorage() Result {
 	if r := c.dataDir(); r.Status != OK {
 		r.Name = dataStorageName
 		return r
-	}
-	above := filepath.Dir(filepath.Clean(dir))
-	var own, parent unix.Stat_t
-	if unix.Stat(dir, &own) == nil && unix.Stat(above, &parent) == nil && parent.Uid != 0 && parent.Uid != own.Uid {
-		return fail(dataStorageName, fmt.Sprintf("another user can replace %s, because they own %s", dir, above),
-			suggest.Command("chown root %s", above))
-	}
-	if writableByOthers(above) {
-		return fail(dataStorageName, fmt.Sprintf("other users can replace %s, because they can write %s", dir, above),
-			suggest.Command("chmod go-w %s", above))
 	}
 	var s unix.Statfs_t
 	if err := c.statfs(dir, &s); err != nil {

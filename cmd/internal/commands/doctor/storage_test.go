@@ -4,8 +4,11 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conclave-vault/conclave/cmd/internal/node/config"
 )
 
 // volume is a file system's type, and the number of its device.
@@ -71,6 +74,14 @@ func TestOnlyAnotherDiskOrMachineIsKnownToKeepCopies(t *testing.T) {
 	is(t, c.pinStorage(), NotApplicable, "descriptor")
 }
 
+func TestBackupsAndArchivesInMemoryGetAWarning(t *testing.T) {
+	c := mounted(t, firstDisk, inMemory)
+	c.cfg.Backup = config.Backup{Every: time.Hour, Directory: t.TempDir()}
+	c.cfg.Archive.Directory = t.TempDir()
+	is(t, c.backups(), Warn, "power-off")
+	is(t, c.archive(), Warn, "power-off")
+}
+
 func TestADataDirectoryMustBePrivateAndDurable(t *testing.T) {
 	is(t, mounted(t, inMemory, firstDisk).dataStorage(), Warn, "power-off")
 	c := mounted(t, firstDisk, secondDisk)
@@ -79,10 +90,12 @@ func TestADataDirectoryMustBePrivateAndDurable(t *testing.T) {
 	is(t, c.dataStorage(), OK)
 	if os.Geteuid() == 0 && os.Chown(above, 4711, -1) == nil { // only root can give a folder away
 		is(t, c.dataStorage(), Fail, "they own")
+		is(t, c.dataDir(), Fail, "they own")
 		must(t, os.Chown(above, 0, -1))
 	}
 	must(t, os.Chmod(above, 0o777))
 	is(t, c.dataStorage(), Fail, "can replace")
+	is(t, c.dataDir(), Fail, "can replace")
 	must(t, os.Chmod(c.cfg.DataDir, 0o777))
 	is(t, c.dataStorage(), Fail, "0777")
 }
