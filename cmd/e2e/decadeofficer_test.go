@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/metadata"
-
 	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/health/alert"
@@ -96,10 +94,9 @@ func (d *decade) remedy(name string) func(shownAlert) {
 func (d *decade) alerts() (all []shownAlert) {
 	observer := d.connect("admin")
 	defer func() { _ = observer.Close() }()
-	withNotices := metadata.AppendToOutgoingContext(d.t.Context(), alert.NoticesHeader, "1")
-	status, err := observer.Status(withNotices, &vaultpb.StatusRequest{SkipDigests: true})
+	status, err := observer.Status(d.t.Context(), &vaultpb.StatusRequest{SkipDigests: true})
 	d.desk.must(err)
-	for _, a := range status.GetAlerts() {
+	for _, a := range slices.Concat(status.GetAlerts(), status.GetNotices()) {
 		ofThisMachine := a.GetName() == "disk-slow"
 		// The notice stays for the intermediates, until they are moved to the new root.
 		needsRoot := a.GetName() == "roots-ending" && strings.Contains(a.GetWhat(), "pki/root")

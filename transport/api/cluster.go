@@ -4,16 +4,13 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
-	"slices"
 
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/health/replicas"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
@@ -25,16 +22,14 @@ func (s clusterServer) Status(ctx context.Context, r *vaultpb.StatusRequest) (*v
 	return as(ctx, func(c policy.Principal) (*vaultpb.StatusReply, error) {
 		query := members.StatusQuery{SkipDigests: r.GetSkipDigests(), CheckHosts: r.GetCheckHosts(), CompareReplicas: r.GetCompareReplicas()}
 		st, err := s.vault.Members.StatusFor(ctx, c, query)
-		if len(metadata.ValueFromIncomingContext(ctx, alert.NoticesHeader)) == 0 {
-			st.Alerts = slices.DeleteFunc(st.Alerts, alert.Alert.IsNotice)
-		}
+		alerts, notices := s.alerts(ctx, c, st)
 		var held fsm.Time
 		if st.Cluster.Hold != nil {
 			held = st.Cluster.Hold.Since
 		}
 		return &vaultpb.StatusReply{
 			Epoch: st.Cluster.Epoch, HeldSince: stamp(held), Rotation: rotationToPB(st.Rotation), DrillsOverdue: each(st.Drills, drillToPB),
-			MasterExposure: st.Exposure, Wallets: uint64(st.Wallets), Alerts: s.alerts(ctx, c, st),
+			MasterExposure: st.Exposure, Wallets: uint64(st.Wallets), Alerts: alerts, Notices: notices,
 			RosterGone: each(st.Gone, nodeName), Cluster: st.Cluster.ID, Leader: string(st.Leader), Nodes: each(st.Nodes, nodeStatusToPB), Node: string(st.Node), Dev: st.Cluster.Dev,
 			MasterPostQuantum: st.PostQuantum, MasterPostQuantumSince: stamp(st.PostQuantumSince),
 			MasterGeneration: st.Generation, RosterVersion: st.Roster, LogSize: st.LogSize, Index: st.Index,

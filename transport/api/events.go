@@ -16,17 +16,24 @@ import (
 )
 
 // alerts merges the conditions of a status with the events that the caller may see. Within a severity, the events come first.
-func (s clusterServer) alerts(ctx context.Context, c policy.Principal, st members.Status) []*vaultpb.Alert {
+func (s clusterServer) alerts(ctx context.Context, c policy.Principal, st members.Status) (alerts, notices []*vaultpb.Alert) {
 	var applied uint64
 	for _, n := range st.Nodes {
 		applied = max(applied, n.Applied)
 	}
-	all := append(each(s.vault.Misuse.Open(ctx, c, applied), misuseToPB), each(st.Alerts, alertToPB)...)
-	severities := []string{alert.Critical, alert.Warning, alert.Notice}
-	slices.SortStableFunc(all, func(a, b *vaultpb.Alert) int {
+	alerts = each(s.vault.Misuse.Open(ctx, c, applied), misuseToPB)
+	for _, a := range st.Alerts {
+		if a.IsNotice() {
+			notices = append(notices, alertToPB(a))
+		} else {
+			alerts = append(alerts, alertToPB(a))
+		}
+	}
+	severities := []string{alert.Critical, alert.Warning}
+	slices.SortStableFunc(alerts, func(a, b *vaultpb.Alert) int {
 		return slices.Index(severities, a.GetSeverity()) - slices.Index(severities, b.GetSeverity())
 	})
-	return all
+	return alerts, notices
 }
 
 func misuseToPB(m *fsm.Misuse) *vaultpb.Alert {

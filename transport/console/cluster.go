@@ -63,7 +63,7 @@ type deadline struct {
 
 // clusterPage needs no quorum: without one it is needed most.
 func clusterPage(v *visit) error {
-	s, notices, err := advice.Status(v.ctx(), v)
+	s, err := v.Status(v.ctx(), &vaultpb.StatusRequest{SkipDigests: true})
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func clusterPage(v *visit) error {
 	} else if err := v.lookAtKeys(&view); err != nil {
 		view.KeysMissing = message(err)
 	}
-	view.gather(notices, now)
+	view.gather(now)
 	f := frame{Title: "Cluster", Section: "cluster", Live: true, Slower: s.GetKeys() / keysPerSecond}
 	f.leaderless = s.GetLeaderless() != ""
 	return v.render("cluster", f, view)

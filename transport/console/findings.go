@@ -28,8 +28,8 @@ type finding struct {
 var conditionOf = map[string]string{"administrator-ending": "administrator-renewal-due"}
 
 // gather fills in the findings. It comes last, because it leaves out what the rest of the view says.
-func (c *clusterView) gather(notices []*vaultpb.Alert, now time.Time) {
-	alerts := slices.Concat(c.GetAlerts(), notices)
+func (c *clusterView) gather(now time.Time) {
+	alerts := slices.Concat(c.GetAlerts(), c.GetNotices())
 	conditions := advice.Conditions(c.StatusReply, now)
 	raised := func(name string) int {
 		return slices.IndexFunc(alerts, func(a *vaultpb.Alert) bool { return cmp.Or(conditionOf[a.GetName()], a.GetName()) == name })

@@ -349,16 +349,16 @@ func TestTheFirstPageSaysEachFactOnce(t *testing.T) {
 	v, node, _ := locally(t, w.Cluster, w.AdminCertificate)
 	node.lie = func(reply any) {
 		if s, is := reply.(*vaultpb.StatusReply); is {
-			s.Alerts = nil
+			s.Alerts, s.Notices = nil, nil
 			for _, id := range []string{"n2", "n3"} {
 				s.Nodes = append(s.Nodes, &vaultpb.NodeStatus{Id: id, Standing: "sealed", Sealed: true, InRoster: true, RestartTrouble: "no key"})
 				s.Alerts = append(s.Alerts, &vaultpb.Alert{Name: "node-sealed", Severity: "critical", Node: id, What: "the node is sealed"},
 					&vaultpb.Alert{Name: "clock-wrong", Severity: "warning", Node: id, What: "its clock is late"})
 			}
 			for _, name := range []string{"approvals-waiting", "key-compromised", "destruction-coming"} {
-				s.Alerts = append(s.Alerts, &vaultpb.Alert{Name: name, Severity: "notice", What: "said twice"})
+				s.Notices = append(s.Notices, &vaultpb.Alert{Name: name, Severity: "notice", What: "said twice"})
 			}
-			s.Alerts = append(s.Alerts, &vaultpb.Alert{Name: "backup-never", Severity: "notice", What: "no node has a record of a backup"})
+			s.Notices = append(s.Notices, &vaultpb.Alert{Name: "backup-never", Severity: "notice", What: "no node has a record of a backup"})
 		}
 	}
 	v.get("/console/").says("critical Sealed nodes wait", "Sealed: n2, n3;", "!the node is sealed",

@@ -33,12 +33,12 @@ func (w *world) awaitStatus(what string, meets func(s *vaultpb.StatusReply, noti
 	conn := w.dial(w.node("n1"))
 	defer func() { w.must(conn.Close()) }()
 	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(time.Second) { // of the bubble's clock
-		s, notices, err := advice.Status(w.ctx(), vaultpb.NewClusterClient(conn))
-		if err == nil && meets(s, notices) {
+		s, err := vaultpb.NewClusterClient(conn).Status(w.ctx(), &vaultpb.StatusRequest{SkipDigests: true})
+		if err == nil && meets(s, s.GetNotices()) {
 			return
 		}
 		if time.Now().After(end) {
-			w.t.Fatalf("%s: not so in %v, notices %v, error %v", what, s, notices, err)
+			w.t.Fatalf("%s: not so in %v, error %v", what, s, err)
 		}
 	}
 }

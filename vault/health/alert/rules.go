@@ -18,10 +18,6 @@ import (
 // A notice reports what routine operation causes, or what is not urgent. It never changes an exit code.
 const Critical, Warning, Notice = "critical", "warning", "notice"
 
-// NoticesHeader is the gRPC metadata key with which a caller asks for notices among the alerts of the status.
-// Programs written before notices existed treat every alert as trouble, so they get none.
-const NoticesHeader = "conclave-notices"
-
 // Facts are what a node knows at one moment. Texts are empty where all is well.
 type Facts struct {
 	Now   fsm.Time

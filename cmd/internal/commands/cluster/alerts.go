@@ -35,13 +35,13 @@ Exit codes: 0 if there are no alerts, 11 if there are any, 6 if no node responds
 			if cmd.Flags().Changed("acknowledge") {
 				return acknowledge(cmd.Context(), e, c, handled)
 			}
-			reply, notices, err := statusOrOutage(cmd.Context(), e, c)
+			reply, err := statusOrOutage(cmd.Context(), e, c)
 			if err != nil {
 				return err
 			}
 			reply.Alerts = slices.DeleteFunc(reply.Alerts, func(a *vaultpb.Alert) bool { return critical && a.GetSeverity() != "critical" })
 			if critical {
-				notices = nil
+				reply.Notices = nil
 			}
 			var texts []string
 			if len(reply.GetAlerts()) == 0 {
@@ -50,7 +50,7 @@ Exit codes: 0 if there are no alerts, 11 if there are any, 6 if no node responds
 					e.Say("note: a node is sealed now, which raises an alert if it lasts; see: conclave status")
 				}
 			}
-			for _, a := range slices.Concat(reply.GetAlerts(), notices) {
+			for _, a := range slices.Concat(reply.GetAlerts(), reply.GetNotices()) {
 				head := a.GetSeverity() + ": " + a.GetName()
 				if a.GetNode() != "" {
 					head += ", node " + a.GetNode()
@@ -65,8 +65,9 @@ Exit codes: 0 if there are no alerts, 11 if there are any, 6 if no node responds
 				e.Say("note: misuse raises no alert below feature level %d, and the cluster is at level %d; see: conclave help upgrade",
 					fsm.MisuseLevel, level)
 			}
-			listed := cli.Message((&vaultpb.StatusReply{Alerts: notices}).ProtoReflect()).Get("alerts")
-			err = e.PrintText(cli.Object{{Name: "alerts", Value: cli.Message(reply.ProtoReflect()).Get("alerts")}, {Name: "notices", Value: listed}}, strings.Join(texts, "\n"))
+			status := cli.Message(reply.ProtoReflect())
+			listed := cli.Object{{Name: "alerts", Value: status.Get("alerts")}, {Name: "notices", Value: status.Get("notices")}}
+			err = e.PrintText(listed, strings.Join(texts, "\n"))
 			if err == nil && len(reply.GetAlerts()) > 0 {
 				return cli.ErrAlerts
 			}

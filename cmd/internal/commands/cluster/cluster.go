@@ -28,11 +28,11 @@ func statusCommand(e *cli.Env) *cobra.Command {
 		Long: "Show the cluster and its nodes, with warnings.\n\n" + cli.StatusCommands,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 			showsDigests := e.Structured() || e.Look().Wide
-			reply, raised, err := advice.StatusFor(cmd.Context(), c, &vaultpb.StatusRequest{SkipDigests: !showsDigests})
+			reply, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: !showsDigests})
 			if err != nil {
 				return err
 			}
-			noticed := append(advice.Notices(reply), advice.NoticeLines(raised)...)
+			noticed := append(advice.Notices(reply), advice.NoticeLines(reply.GetNotices())...)
 			warnings := advice.Warnings(reply, time.Now())
 			for _, w := range warnings {
 				e.Say("warning: %s", w)
@@ -65,6 +65,7 @@ func statusCommand(e *cli.Env) *cobra.Command {
 			for _, n := range reply.GetNodes() {
 				n.Standing = advice.StandingWithFitness(n)
 			}
+			reply.Notices = nil                                      // they were said above
 			reply.ReplicaComparison, reply.ComparingSince = nil, nil // a difference is among the warnings, and doctor shows the rest
 			return e.Print(reply)
 		}),

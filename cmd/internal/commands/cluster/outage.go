@@ -10,7 +10,6 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -24,12 +23,12 @@ const (
 	healthPatience = 3 * time.Second
 )
 
-// statusOrOutage is advice.Status, and also answers if the only nodes that respond have restarted without a quorum. Such a node may have no
-// state, so it cannot authenticate a caller. It tells anyone whether it uses keys, and the reply then has just that alert.
-func statusOrOutage(ctx context.Context, e *cli.Env, c *client.Client) (*vaultpb.StatusReply, []*vaultpb.Alert, error) {
+// statusOrOutage returns the status, and also answers if the only nodes that respond have restarted without a quorum. Such a node may have
+// no state, so it cannot authenticate a caller. It tells anyone whether it uses keys, and the reply then has just that alert.
+func statusOrOutage(ctx context.Context, e *cli.Env, c *client.Client) (*vaultpb.StatusReply, error) {
 	cfg, err := e.Config()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	timeout := cmp.Or(cfg.Timeout, client.DefaultTimeout) // the checks must end within it
 	cfg.Timeout, cfg.Discover, cfg.Token, cfg.Logger = min(healthPatience, timeout/2), false, 0, nil
@@ -41,16 +40,16 @@ func statusOrOutage(ctx context.Context, e *cli.Env, c *client.Client) (*vaultpb
 			time.AfterFunc(healthPatience, stop)
 		}
 	}).Stop()
-	reply, notices, err := advice.Status(asking, c)
+	reply, err := c.Status(asking, &vaultpb.StatusRequest{SkipDigests: true})
 	unanswered := asking.Err() != nil || kind.Of(err) == kind.Unavailable || kind.Of(err) == kind.Deadline
 	if err == nil || !unanswered || errors.Is(ctx.Err(), context.Canceled) || outage() == "" {
-		return reply, notices, err
+		return reply, err
 	}
 	r := alert.Alert{Name: alert.NoNodeServes}.Rule()
 	return &vaultpb.StatusReply{Alerts: []*vaultpb.Alert{{
 		Name: r.Name, Severity: r.Severity, Why: r.Why, What: outage() + ", and none can list its alerts without a quorum",
 		Next: "on a node's machine: conclave health --config FILE --service serving",
-	}}}, nil, nil
+	}}}, nil
 }
 
 // outageAt describes the outage if some of the addresses respond and none serves. Otherwise it returns "".
