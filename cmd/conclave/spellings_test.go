@@ -46,42 +46,10 @@ func allCommands(c *cobra.Command) []*cobra.Command {
 	return all
 }
 
-// formerCalls maps each former spelling of a command to the current one. A group stands for its commands.
-func formerCalls(t *testing.T) map[string]string {
-	t.Helper()
-	root, calls := cli.Root(deps()), map[string]string{}
-	for _, change := range cli.Renamings() {
-		c, rest, err := root.Find(strings.Fields(change.Current))
-		if err != nil || len(rest) > 0 {
-			t.Fatalf("there is no command %q", change.Current)
-		}
-		if !c.HasSubCommands() {
-			calls[change.Former] = change.Current
-		}
-		for _, sub := range c.Commands() {
-			if former := change.Former + " " + sub.Name(); calls[former] == "" {
-				calls[former] = change.Current + " " + sub.Name()
-			}
-		}
-	}
-	return calls
-}
-
-func TestFormerSpellingsBehaveAsTheCurrentOnes(t *testing.T) {
-	for former, current := range formerCalls(t) {
-		for _, form := range []string{"CALL --help", "help CALL", "__complete CALL --", "CALL --bogus", "--timeout 0s CALL x"} {
-			got, want := ask(t, nil, strings.Replace(form, "CALL", former, 1)), ask(t, nil, strings.Replace(form, "CALL", current, 1))
-			if got != want {
-				t.Errorf("%s, with %q: %+v\nwith %q: %+v", form, former, got, current, want)
-			}
-		}
-	}
-	if got, want := ask(t, nil, "ceremony --batch -o json unseal"), ask(t, nil, "unseal --batch -o json"); got != want {
-		t.Errorf("with flags between the words: %+v, want %+v", got, want)
-	}
-	for _, line := range []string{"grants", "grants bob sign payments", "approval", "pki", "pki bogus"} {
-		if got := ask(t, nil, line); got.code != 2 || !strings.Contains(got.stderr, "available commands") {
-			t.Errorf("%s: %+v", line, got)
+func TestAnUnknownVerbGetsAHintAndDoesNotRun(t *testing.T) {
+	for _, group := range []string{"key", "class", "tang", "wallet", "request"} {
+		if got := ask(t, nil, group+" get x"); got.code != 2 || !strings.Contains(got.stderr, "conclave "+group+" show") {
+			t.Errorf("%s get: %+v", group, got)
 		}
 	}
 }
@@ -107,20 +75,20 @@ func TestGrantTellsItsSubcommandsFromUsers(t *testing.T) {
 	for _, user := range []string{"list", "remove", "history", "rollback"} {
 		ok("client-cert issue --role user --name " + user)
 		var ids []string
-		for _, form := range []string{"grant WHO sign a", "grant --factor WHO sign --reason r b", "grant WHO -- sign c"} {
+		for _, form := range []string{"grant user/WHO sign a", "grant --factor user/WHO sign --reason r b", "grant -- WHO sign c"} {
 			ids = append(ids, ok("--field items.0.id "+strings.Replace(form, "WHO", user, 1)))
 		}
 		if listed := ok("grant list --orphaned --who " + user + " --path a --field items.0.id"); listed != ids[0] {
 			t.Errorf("%s has the grant %s, want %s", user, listed, ids[0])
 		}
 		ok("grant remove " + ids[0] + " " + ids[1])
-		ok("grants remove " + ids[2])
+		ok("grant remove " + ids[2])
 		if left := ok("grant list --field items"); left != "[]" {
 			t.Errorf("left of the grants of %s: %s", user, left)
 		}
 	}
-	if got := ask(t, env, "grants remove sign a"); got.code == 0 {
-		t.Errorf("grants remove has granted: %+v", got)
+	if got := ask(t, env, "grant remove sign a"); got.code == 0 {
+		t.Errorf("grant remove has granted: %+v", got)
 	}
 	if got := ask(t, env, "grant nobody sign a"); !strings.Contains(got.stderr, "(conclave client-cert issue, ") {
 		t.Errorf("%+v", got)
@@ -137,7 +105,7 @@ func shownTexts(t *testing.T) map[string]string {
 			return err
 		case d.IsDir() && (d.Name() == "testdata" || file == "cmd/e2e" || file != "." && strings.HasPrefix(d.Name(), ".")):
 			return fs.SkipDir
-		case strings.HasSuffix(file, "_test.go") || strings.HasPrefix(file, "CHANGELOG") || file == "cmd/internal/cli/spellings.go":
+		case strings.HasSuffix(file, "_test.go") || strings.HasPrefix(file, "CHANGELOG"):
 			return nil
 		case !slices.Contains(strings.Fields(".go .md .html .js .json .proto .service .sh .txt .yaml .yml"), path.Ext(file)):
 			return nil
@@ -168,28 +136,6 @@ func stringsOf(source []byte) (all []byte) {
 			all = append(all, text...)
 		case kind != token.ADD && !bytes.HasSuffix(all, []byte("|")):
 			all = append(all, '|')
-		}
-	}
-}
-
-func TestNoTextUsesAFormerSpelling(t *testing.T) {
-	var former []string
-	for _, change := range cli.Renamings() {
-		former = append(former, "conclave "+change.Former)
-	}
-	for call := range formerCalls(t) {
-		if !strings.HasPrefix(call, "approval ") || call == "approval list" || call == "approval require" { // "approval rules" is English
-			former = append(former, call)
-		}
-	}
-	pattern := regexp.MustCompile(`(^|[^\w/-])(` + strings.Join(former, "|") + `)($|[^\w/-])`)
-	texts := shownTexts(t)
-	for _, c := range allCommands(cli.Root(deps())) {
-		texts[c.CommandPath()+" --help"] = strings.Join(strings.Fields(cli.Help(c, 80)), " ")
-	}
-	for where, text := range texts {
-		for _, found := range pattern.FindAllStringSubmatch(text, -1) {
-			t.Errorf("%s says %q; cli.Renamings has the current spelling", where, found[2])
 		}
 	}
 }

@@ -321,10 +321,10 @@ func classes(t *testing.T, c *devCluster) {
 	who.ok(t, "class", "create", "frozen", "--from", "standard")
 	who.refuses(t, 1, "only 3 can approve", "class", "update", "frozen", "--approval", "use:4")
 	who.ok(t, "key", "set-class", "class/standard", "frozen")
-	who.ok(t, "class", "update", "frozen", "--budget-operations", "1", "--budget-period", "365d")
+	who.ok(t, "class", "update", "frozen", "--limit-operations", "1", "--limit-period", "365d")
 	who.ok(t, "sign", "class/standard", "--in", m)
 	who.exits(t, 8, "sign", "class/standard", "--in", m)
-	who.refuses(t, 2, "--reason", "class", "update", "frozen", "--budget-operations", "0", "--budget-period", "0")
-	who.ok(t, "class", "update", "frozen", "--budget-operations", "0", "--budget-period", "0", "--reason", "a slip")
+	who.refuses(t, 2, "--reason", "class", "update", "frozen", "--limit-operations", "0", "--limit-period", "0")
+	who.ok(t, "class", "update", "frozen", "--limit-operations", "0", "--limit-period", "0", "--reason", "a slip")
 	who.ok(t, "sign", "class/standard", "--in", m)
 }

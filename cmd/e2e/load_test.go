@@ -18,7 +18,7 @@ import (
 func BenchmarkFlood(b *testing.B) {
 	c := dev(b)
 	c.admin.dir = b.TempDir()
-	c.admin.ok(b, "pki", "issue", "--role", "user", "--name", "greedy") // the name that release 0.3 knows too
+	c.admin.ok(b, "client-cert", "issue", "--role", "user", "--name", "greedy")
 	greedy := c.admin.with("CONCLAVE_CERT", c.admin.dir+"/greedy.crt").with("CONCLAVE_KEY", c.admin.dir+"/greedy.key")
 	c.admin.ok(b, "key", "create", "dear", "--algorithm", "rsa-4096", "--label", "users=greedy")
 	c.admin.ok(b, "key", "create", "drill", "--algorithm", "ed25519")

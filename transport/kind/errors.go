@@ -164,11 +164,6 @@ func RefusesVersion(text string) bool {
 	return false
 }
 
-// RefusesCertificate reports whether text is that of a TLS handshake in which either side refused a certificate.
-//
-// Deprecated: Compare [Of] of the error with [Unauthenticated] instead.
-func RefusesCertificate(text string) bool { return refusesCertificate(text) }
-
 // refusesCertificate reports whether text is that of a TLS handshake in which a certificate was refused, by either side.
 func refusesCertificate(text string) bool {
 	for _, r := range refusals {

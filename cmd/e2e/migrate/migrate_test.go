@@ -116,7 +116,8 @@ func (m *migration) stopFormer() {
 	m.former.await(m.page.Command("seal") + " --timeout 2m")
 	m.former.ok(m.page.Command("log checkpoint"))
 	m.former.await(`conclave status -o json | jq -e '[.nodes[].applied] | unique | length == 1'`)
-	m.former.ok(getKeys + " > old/said/keys.now && mv old/said/keys.now old/said/keys.json") // stopping returned unused reservations
+	// Stopping returned unused reservations.
+	m.former.ok(showKeys("get") + " > old/said/keys.now && mv old/said/keys.now old/said/keys.json")
 	const early = "conclave migrate --config n1.yaml --out early.txt --from "
 	m.next.fails(early+"old/n1.yaml", "the former node is running")
 	m.stops[0]()
@@ -145,8 +146,10 @@ func (m *migration) migrate() {
 	m.next.await("conclave health --config n1.yaml --service serving")
 }
 
-// getKeys runs with both releases, so it has the spelling of release 0.1.
-const getKeys = `for key in $(jq -r '.[].name' old/said/keys.json); do conclave key get $key -o json; done | jq -s .`
+// showKeys prints every key with a subcommand of "key", whose name differs between the two releases.
+func showKeys(verb string) string {
+	return `for key in $(jq -r '.[].name' old/said/keys.json); do conclave key ` + verb + ` $key -o json; done | jq -s .`
+}
 
 // keptOfKeys selects from `key show` what a migration keeps. A destroyed key keeps less, and the built-in classes are code.
 const (
@@ -168,7 +171,7 @@ const (
 // compareCatalog compares what the two releases print.
 func (m *migration) compareCatalog() {
 	for _, c := range []struct{ said, now, filter string }{
-		{"keys.json", getKeys, keptOfKeys},
+		{"keys.json", showKeys("show"), keptOfKeys},
 		{"classes.json", "conclave class list -o json", keptOfClasses},
 		{"certificates.json", "conclave client-cert list -o json", keptOfCertificates},
 	} {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -12,7 +13,7 @@ func treeFor(d Deps, args []string) (*cobra.Command, *Env) {
 		return root, env
 	}
 	root, env := wholeTree(d)
-	root.SetArgs(route(root, args))
+	root.SetArgs(args)
 	return root, env
 }
 
@@ -27,20 +28,17 @@ func wholeTree(d Deps) (*cobra.Command, *Env) {
 // branchFor makes a tree with only the top-level command that args name, and reports whether that is enough for them.
 func branchFor(d Deps, args []string) (root *cobra.Command, env *Env, enough bool) {
 	root, env = newRoot(d)
-	at := words(args, root)
-	if len(at) == 0 {
+	if env.wanted = firstWord(root, args); env.wanted == "" {
 		return nil, nil, false
 	}
-	env.wanted = args[at[0]]
 	commands := env.Deps.Commands(env)
 	i := slices.IndexFunc(commands, env.Wants)
 	if i < 0 {
 		return nil, nil, false
 	}
 	env.attach(root, commands[i])
-	args = route(root, args)
 	root.SetArgs(args)
-	found, _, err := root.Find(args) // a former spelling may lead to another top-level command
+	found, _, err := root.Find(args)
 	return root, env, err == nil && found != root
 }
 
@@ -56,4 +54,30 @@ func (e *Env) attach(root *cobra.Command, commands ...*cobra.Command) {
 		e.frame(c)
 	}
 	e.addHelp(root)
+}
+
+// firstWord returns the first argument before "--" that is neither a flag nor its value, or "". As in cobra, a flag that the root does
+// not know is assumed to take a value.
+func firstWord(root *cobra.Command, args []string) string {
+	for i := 0; i < len(args) && args[i] != "--"; i++ {
+		name, long := strings.CutPrefix(args[i], "--")
+		switch {
+		case !strings.HasPrefix(args[i], "-"):
+			return args[i]
+		case strings.Contains(name, "="), !long && len(name) != len("-o"):
+		case root.Flag(name) == nil || root.Flag(name).NoOptDefVal == "":
+			i++
+		}
+	}
+	return ""
+}
+
+// child returns the subcommand of c that has this name, or nil.
+func child(c *cobra.Command, name string) *cobra.Command {
+	for _, sub := range c.Commands() {
+		if sub.Name() == name {
+			return sub
+		}
+	}
+	return nil
 }

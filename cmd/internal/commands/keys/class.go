@@ -292,25 +292,15 @@ func (f *controlFlags) add(c *cobra.Command) {
 			strings.Join(fsm.ApprovalOperations(true), ", "))
 	listflag.Var(s, &f.named, "decrypt-without-quorum-for",
 		"`who` may decrypt without a quorum: an identity, written as in a grant; repeatable; replaces the previous list")
-	s.SetNormalizeFunc(formerNames)
 	s.AddFlagSet(controls(&vaultpb.Class{Budget: &vaultpb.Budget{}}))
 	cli.Complete(c, "algorithm", cli.AlgorithmNames()...)
 	cli.Complete(c, "lease", "strict", "leased", "available")
 	cli.Complete(c, "usage-log", "forwarded", "durable", "buffered")
 }
 
-// formerNames keeps --budget-operations working, which is --limit-operations now.
-func formerNames(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-	if rest, former := strings.CutPrefix(name, "budget-"); former {
-		name = "limit-" + rest
-	}
-	return pflag.NormalizedName(name)
-}
-
 // controls are flags that write into a class, and begin with what it has.
 func controls(c *vaultpb.Class) *pflag.FlagSet {
 	s := pflag.NewFlagSet("", pflag.ContinueOnError)
-	s.SetNormalizeFunc(formerNames)
 	s.StringVar(&c.Description, "description", c.GetDescription(), "description of the class")
 	s.BoolVar(&c.HardwareOnly, "hardware-only", c.GetHardwareOnly(), "generate and use key material only in hardware")
 	s.BoolVar(&c.Export, "export", c.GetExport(), "allow keys to be created as exportable")

@@ -9,7 +9,7 @@ func TestRefusesCertificate(t *testing.T) {
 		"remote error: tls: protocol version not supported": false,
 		"connect: connection refused":                       false,
 	} {
-		if got := RefusesCertificate(text); got != want {
+		if got := refusesCertificate(text); got != want {
 			t.Errorf("%s: %v, want %v", text, got, want)
 		}
 	}
