@@ -24,7 +24,10 @@ func TestClockSource(t *testing.T) {
 	c := healthy(t)
 	c.root = files(t, map[string]string{sources + "current_clocksource": "hyperv_clocksource_msr\n"})
 	is(t, c.clockSource(), Warn, "hyperv_clocksource_msr")
-	for source, want := range map[string]Status{"tsc": OK, "kvm-clock": Warn, "arch_sys_counter": OK, "jiffies": Warn, "refined-jiffies": Warn, "acpi_pm": Warn, "hpet": Warn, "new": Warn} {
+	for source, want := range map[string]Status{
+		"tsc": OK, "arch_sys_counter": OK,
+		"kvm-clock": Warn, "jiffies": Warn, "refined-jiffies": Warn, "acpi_pm": Warn, "hpet": Warn, "new": Warn,
+	} {
 		c.root = files(t, map[string]string{sources + "current_clocksource": source + "\n", sources + "available_clocksource": "tsc hpet \n"})
 		is(t, c.clockSource(), want, source, "tsc, hpet")
 		if source == "kvm-clock" {
