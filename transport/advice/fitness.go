@@ -1,10 +1,6 @@
 package advice
 
 import (
-	"fmt"
-	"strings"
-
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/health/alert"
 	"github.com/conclave-vault/conclave/vault/health/topology"
@@ -67,35 +63,4 @@ func StandingWithFitness(n *vaultpb.NodeStatus) string {
 		return n.GetStanding() + ", disk slow"
 	}
 	return n.GetStanding()
-}
-
-// FitnessSources returns the addresses of the upgraded nodes, if the status comes from a node that leaves fitness out.
-func FitnessSources(s *vaultpb.StatusReply) (addresses []string) {
-	if since.Fitness.KnownTo(nodeNamed(s, s.GetNode())) {
-		return nil
-	}
-	for _, n := range s.GetNodes() {
-		if since.Fitness.KnownTo(n) && n.GetAddr() != "" {
-			addresses = append(addresses, n.GetAddr())
-		}
-	}
-	return addresses
-}
-
-// UncheckedFitness returns a warning if CanRestart counts voters whose fitness the status cannot have, or "".
-func UncheckedFitness(s *vaultpb.StatusReply, id string) string {
-	if sources := FitnessSources(s); len(sources) > 0 {
-		return fmt.Sprintf("could not check any disk or HSM, because node %s runs an older release; "+
-			"use --addr to ask an upgraded node (%s)", s.GetNode(), strings.Join(sources, ", "))
-	}
-	var old []string
-	for _, n := range s.GetNodes() {
-		if n.GetId() != id && n.GetVoter() && n.GetRole() != "unreachable" && !since.Fitness.KnownTo(n) {
-			old = append(old, n.GetId())
-		}
-	}
-	if len(old) == 0 {
-		return ""
-	}
-	return "could not check the disks and HSMs of nodes that run an older release: " + strings.Join(old, ", ")
 }

@@ -230,29 +230,6 @@ func TestCanRestartWeighsFitness(t *testing.T) {
 	}
 }
 
-func TestCanRestartSaysWhatItCouldNotCheck(t *testing.T) {
-	for name, c := range map[string]struct {
-		levels           [3]uint32 // node 0 answers, and node 2 is to restart
-		sources, warning string
-	}{
-		"all are new":            {levels: [3]uint32{4, 4, 4}},
-		"the last one to go":     {levels: [3]uint32{4, 4, 3}},
-		"an old voter is needed": {levels: [3]uint32{4, 3, 3}, warning: "older release: 1"},
-		"all are old":            {levels: [3]uint32{3, 3, 3}, warning: "older release: 0, 1"},
-		"an old node answers":    {levels: [3]uint32{3, 4, 4}, sources: "host1 host2", warning: "--addr"},
-	} {
-		s := healthyPods(3).status()
-		s.Node = "0"
-		for i, n := range s.GetNodes() {
-			n.Understands, n.Addr = c.levels[i], "host"+n.GetId()
-		}
-		sources, warning := strings.Join(advice.FitnessSources(s), " "), advice.UncheckedFitness(s, "2")
-		if sources != c.sources || (warning == "") != (c.warning == "") || !strings.Contains(warning, c.warning) {
-			t.Errorf("%s: asks %q, and warns %q", name, sources, warning)
-		}
-	}
-}
-
 func TestASickNodeIsNotShownAsPlainlyServing(t *testing.T) {
 	for want, f := range map[string]*vaultpb.NodeFitness{
 		"serving": nil, "serving, HSM failing": {DeviceFails: true}, "serving, disk slow": {DiskSlow: true},

@@ -1,9 +1,6 @@
 package cluster
 
 import (
-	"context"
-	"time"
-
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
@@ -28,45 +25,13 @@ Exit codes: 0 yes, 3 there is no such node, 6 the quorum would be lost or no nod
 			if err != nil {
 				return err
 			}
-			reply = withFitness(cmd.Context(), e, reply)
 			if err := advice.CanRestart(reply, args[0]); err != nil {
 				return err
 			}
 			if caveat := advice.RestartCaveat(reply, args[0]); caveat != "" {
 				e.Say("warning: %s", caveat)
 			}
-			if unchecked := advice.UncheckedFitness(reply, args[0]); unchecked != "" {
-				e.Say("warning: %s", unchecked)
-			}
 			return e.PrintText(cli.Object{{Name: "node", Value: args[0]}, {Name: "can_restart", Value: true}}, "node "+args[0]+" can restart now\n")
 		}),
 	}
-}
-
-// detourTime bounds the calls to the nodes' own addresses, which a client behind a load balancer may not reach.
-const detourTime = 10 * time.Second
-
-// withFitness replaces the status from an older node, which leaves out every node's fitness, by that from an upgraded
-// node. If none answers, it returns the given status, about which advice.UncheckedFitness warns.
-func withFitness(ctx context.Context, e *cli.Env, s *vaultpb.StatusReply) *vaultpb.StatusReply {
-	addresses := advice.FitnessSources(s)
-	if len(addresses) == 0 {
-		return s
-	}
-	cfg, err := e.Config()
-	if err != nil {
-		return s
-	}
-	cfg.Addresses = addresses
-	c, err := client.New(cfg)
-	if err != nil {
-		return s
-	}
-	defer func() { _ = c.Close() }() // nothing was written
-	ctx, cancel := context.WithTimeout(ctx, detourTime)
-	defer cancel()
-	if fuller, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true}); err == nil && fuller.GetCluster() == s.GetCluster() {
-		return fuller
-	}
-	return s
 }
