@@ -70,7 +70,7 @@ func within(pkg string, folders ...string) bool {
 // isProtocol reports whether pkg translates another protocol into calls of the API. A new folder in transport is taken for one.
 func isProtocol(pkg string) bool {
 	return strings.HasPrefix(pkg, "transport/") && !within(strings.TrimPrefix(pkg, "transport/"),
-		"pipeline", "api", "client", "vaultpb", "kind", "since", "advice", "incident", "rosters", "metrics", "traces", "transporttest")
+		"pipeline", "api", "client", "vaultpb", "kind", "advice", "incident", "rosters", "metrics", "traces", "transporttest")
 }
 
 // formats are the packages of vault that a protocol may use, because it only parses, verifies and looks up tables with them.
@@ -92,7 +92,7 @@ func brokenRule(pkg, to string) string {
 		return "the pipeline imports neither the API's handlers nor a protocol"
 	case isProtocol(pkg) && (within(to, "vault", "cluster", "transport/api") && !within(to, formats...) || to == "transport"):
 		return "a protocol reaches the vault only through the pipeline and vaultpb"
-	case within(pkg, "transport/client", "transport/since") && !within(to, "transport/vaultpb", "transport/kind", "transport/since"):
+	case within(pkg, "transport/client") && !within(to, "transport/vaultpb", "transport/kind"):
 		return "the SDK links no server code"
 	case within(pkg, "cmd/internal/cli") && within(to, "cmd/internal/commands"):
 		return "commands import the frame, and the frame imports no command"
@@ -119,7 +119,7 @@ func TestEachImportRuleRefusesSomething(t *testing.T) {
 	for _, edge := range [][2]string{
 		{"internal/quote", "vault/identity/pki"}, {"fsm", "hsm"}, {"vault/guard", "cluster"}, {"transport", "cmd/manual"},
 		{"transport/pipeline", "transport/api"}, {"transport/pipeline", "transport/kmip"}, {"transport/kmip", "vault/guard"},
-		{"transport/client", "fsm"}, {"transport/since", "fsm"}, {"cmd/internal/cli", "cmd/internal/commands/keys"},
+		{"transport/client", "fsm"}, {"cmd/internal/cli", "cmd/internal/commands/keys"},
 		{"cluster/store", "vault/policy"}, {"cluster/lease", "cluster"},
 	} {
 		if brokenRule(edge[0], edge[1]) == "" {

@@ -1,7 +1,6 @@
 package transport_test
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -9,9 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -118,22 +114,5 @@ func TestAnApproverSeesTheDependantsOfTheRequestsKeyOnly(t *testing.T) {
 	_, err = clientAs(c, fsm.RoleUser, "eve").ListDependants(t.Context(), &dependantsQuery{Name: "a", ApprovalRequest: id})
 	if kind.Of(err) != kind.NotFound {
 		t.Errorf("someone who is no approver: %v", err)
-	}
-}
-
-func TestAnOlderNodeGivesAnIncompleteListOfDependants(t *testing.T) {
-	c, admin, _ := withDependants(t)
-	c.Server("n1").Intercept(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-		if info.FullMethod == vaultpb.Keys_ListDependants_FullMethodName {
-			return nil, status.Error(codes.Unimplemented, "unknown method")
-		}
-		return handle(ctx, req)
-	})
-	var said string
-	for deadline := time.Now().Add(20 * time.Second); !strings.Contains(said, "version 1 of a has dependants:\n  kim: sign"); {
-		said = strings.Join(advice.AskDependants(t.Context(), admin, &dependantsQuery{Name: "a"}, time.Minute).Lines(), "\n")
-		if time.Now().After(deadline) || !strings.Contains(said, "release 0.4") || strings.Contains(said, "no recorded use") {
-			t.Fatal(said)
-		}
 	}
 }

@@ -8,7 +8,6 @@
 //	aws, tang                       likewise: the AWS KMS API and the external key store proxy API; Tang, for Clevis
 //	agent, kms, p11                 protocols that run on the client's machine
 //	incident                        the analysis of a compromised key or a dismissal, for the API and the command line
-//	since                           which release added each RPC and request field, and the messages about older nodes
 //	client, vaultpb, kind           the public Go API
 //
 // This package itself has the wiring (server.go), and the pages that belong to no protocol: health and metrics.
@@ -16,8 +15,8 @@
 // Where a change goes
 //
 //	a protocol        a new folder, and one line in server.go: a pipeline.Route over HTTP, otherwise a pipeline.Protocol
-//	an RPC            vault.proto and scripts/generate.sh; its handler in api, and its rows in api/methods.go and since/table.go
-//	a request field   vault.proto and its handler; its row in since/table.go
+//	an RPC            vault.proto and scripts/generate.sh; its handler in api, and its row in api/methods.go
+//	a request field   vault.proto and its handler
 //	a field of a key  vault.proto and api/convert_key.go; a test names every field that was forgotten
 //	a kind of error   the table of kind; pipeline/errors.go, if a layer below has a sentinel for it; guard.Forbids, if it stops a key
 //

@@ -56,15 +56,8 @@ func ShortenedLifetimes(was, is *vaultpb.Class) (controls []string) {
 
 // Rules is what DestroyNeedsApproval and MoveUnderSignOff read.
 type Rules interface {
-	Status(context.Context, *vaultpb.StatusRequest, ...grpc.CallOption) (*vaultpb.StatusReply, error)
 	ListGrants(context.Context, *vaultpb.ListGrantsRequest, ...grpc.CallOption) (*vaultpb.ListGrantsReply, error)
 	ListApprovals(context.Context, *vaultpb.ListApprovalsRequest, ...grpc.CallOption) (*vaultpb.ListApprovalsReply, error)
-}
-
-// KeepsVersions reports whether the cluster is known to have reached fsm.KeptLevel.
-func KeepsVersions(ctx context.Context, c Rules) bool {
-	status, _ := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
-	return status.GetFeatureLevel() >= fsm.KeptLevel
 }
 
 // DestroyNeedsApproval reports whether the cluster, or one of the classes, is known to have an approval rule for destructions.
@@ -85,7 +78,7 @@ func GivesSignOff(g *vaultpb.Grant, class string) bool {
 // MoveUnderSignOff explains that a move from some classes to another needs the approvals to destroy. It returns "" if it does not,
 // or if the caller may not read the rules. It is only a preview: the cluster decides.
 func MoveUnderSignOff(ctx context.Context, c Rules, to string, from ...string) string {
-	if !DestroyNeedsApproval(ctx, c, append([]string{to}, from...)...) || !KeepsVersions(ctx, c) {
+	if !DestroyNeedsApproval(ctx, c, append([]string{to}, from...)...) {
 		return ""
 	}
 	next := func(q *vaultpb.ListGrantsRequest, token string) { q.PageToken = token }

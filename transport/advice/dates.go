@@ -19,13 +19,9 @@ func LastUse(k *vaultpb.Key) (last *timestamppb.Timestamp) {
 func KeyDates(k *vaultpb.Key) []keydates.Date {
 	var versions []keydates.Version
 	for _, v := range k.GetVersions() {
-		destruction := v.GetFate().GetDestroyAt()
-		if v.GetFate() == nil { // a node before release 1.0
-			destruction = v.GetDestroyAt()
-		}
 		versions = append(versions, keydates.Version{
 			Number: v.GetVersion(), State: v.GetState(), Activation: timeOf(v.GetActivateAt()),
-			EndOfUse: timeOf(v.GetFate().GetStopsAt()), Destruction: timeOf(destruction),
+			EndOfUse: timeOf(v.GetFate().GetStopsAt()), Destruction: timeOf(v.GetFate().GetDestroyAt()),
 			OriginatorEnd: timeOf(v.GetOriginatorPeriodEndsAt()), RecipientEnd: timeOf(v.GetRecipientPeriodEndsAt()),
 			ProcessingEnded: v.GetProcessingEndedAt() != nil,
 		})

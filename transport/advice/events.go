@@ -26,8 +26,8 @@ type Event struct {
 	Action, Credential, Address, Cause string
 }
 
-// EventOf returns the facts of an alert about misuse, or nil if the alert is a condition. A node of release 0.4 does not
-// report the cause on its own, so Cause then has the alert's whole sentence.
+// EventOf returns the facts of an alert about misuse, or nil if the alert is a condition. If the event has no cause of
+// its own, Cause has the alert's whole sentence.
 func EventOf(a *vaultpb.Alert) *Event {
 	e := a.GetEvent()
 	if e == nil {

@@ -18,7 +18,7 @@ func TestAnEventHasItsFactsAndARemedyThatFitsThem(t *testing.T) {
 		remedy     alert.Remedy
 	}{
 		{fsm.WalletRefused, &vaultpb.AlertEvent{Actor: eve, Key: "k", Cause: "no"}, "eve", "no", alert.SuspendKey},
-		{fsm.WalletRefused, &vaultpb.AlertEvent{Actor: eve}, "eve", "sentence", alert.RevokeCaller}, // folded by release 0.4
+		{fsm.WalletRefused, &vaultpb.AlertEvent{Actor: eve}, "eve", "sentence", alert.RevokeCaller},
 		{fsm.DestructionTried, &vaultpb.AlertEvent{Folded: true}, "too many identities to list", "sentence", alert.ReadRefusals},
 		{fsm.CompromisedTried, &vaultpb.AlertEvent{Key: "k"}, "a caller without a valid credential", "sentence", alert.AnalyseIncident},
 		{"of-a-later-release", &vaultpb.AlertEvent{Actor: eve}, "eve", "sentence", alert.ReadRefusals},

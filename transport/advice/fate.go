@@ -39,7 +39,7 @@ var undatedTexts = map[fsm.Wait]string{
 	fsm.WaitOfficer: "its destruction waits for an officer, who cancels it or orders it again",
 }
 
-// FateText says what becomes of a version if nobody acts. It returns "" for a destroyed version, and for a node before release 1.0.
+// FateText says what becomes of a version if nobody acts. It returns "" for a destroyed version.
 func FateText(v Fated) string {
 	f := v.GetFate()
 	kept := Kept(v.GetFinish()) + keeper(f)

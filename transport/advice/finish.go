@@ -24,7 +24,7 @@ func HowToSignOff(versions []*vaultpb.VersionDependants) (hints []string) {
 		}
 	}
 	if byRange {
-		hints = append(hints, "rewraps are no proof; when no store and no backup needs a version, say so (from feature level 5): "+
+		hints = append(hints, "rewraps are no proof; when no store and no backup needs a version, say so: "+
 			"conclave key sign-off NAME --below VERSION")
 	}
 	if byName {

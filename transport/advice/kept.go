@@ -103,15 +103,13 @@ func StoppedAt(reply *vaultpb.SignOffReply, s *vaultpb.SkippedVersion) bool {
 	return reply.GetStopped() && s == skipped[len(skipped)-1]
 }
 
-// AfterSkip returns the next step for a version that a sign-off has left out. stopped is the result of StoppedAt.
-func AfterSkip(key string, s *vaultpb.SkippedVersion, stopped bool) string {
+// AfterSkip returns the next step for a version that a sign-off has left out.
+func AfterSkip(key string, s *vaultpb.SkippedVersion) string {
 	byName := signOffByName(key, s.GetVersion())
-	switch cause := fsm.FateCause(s.GetCause()); {
-	case cause == fsm.BecauseUnfinished:
+	switch fsm.FateCause(s.GetCause()) {
+	case fsm.BecauseUnfinished:
 		return "an officer either keeps it (" + cancelDestroy(key, s.GetVersion()) + "), or states that no data needs it (" + byName + ")"
-	case stopped:
-		return fmt.Sprintf("from feature level %d, a sign-off skips only this version; see: conclave level show", fsm.KeptLevel)
-	case cause == fsm.BecauseWritten:
+	case fsm.BecauseWritten:
 		return "rewrap that data and sign off again; if no data needs the version, run: " + byName
 	}
 	return "if no data needs it, someone who may destroy the key can run: " + byName

@@ -1,7 +1,6 @@
 package advice
 
 import (
-	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -17,8 +16,6 @@ func MasterKey(s *vaultpb.StatusReply) string {
 			"; for older keys, see: conclave help rotate-master"
 	case s.GetMasterPostQuantum():
 		return "post-quantum"
-	case s.GetFeatureLevel() < fsm.PostQuantumLevel: // a rotation would make another classical one
-		return "not post-quantum; after conclave level raise, run: conclave ceremony rotate-master"
 	}
 	return "not post-quantum; run: conclave ceremony rotate-master"
 }

@@ -50,10 +50,10 @@ func Reopening(k *vaultpb.Key, now time.Time) string {
 	case len(stopped) > 0:
 		all := slices.Sorted(slices.Values(slices.Concat(stopped, ended)))
 		return "warning: key agreement with " + VersionRanges(all) + " of " + k.GetName() +
-			" was stopped earlier, and an upgrade does not undo that; if stored data needs it, run: " + reopen
+			" was stopped earlier; if stored data needs it, run: " + reopen
 	case len(ended) > 0 && Decrypts(k):
 		return "warning: an earlier recipient period has ended decryption with " + VersionRanges(ended) + " of " + k.GetName() +
-			", and a change of class does not undo that; from feature level 5, run: " + reopen
+			", and a change of class does not undo that; if stored data needs it, run: " + reopen
 	}
 	return ""
 }

@@ -57,9 +57,6 @@ func ScheduleHarm(k *vaultpb.Key) string {
 		return risk
 	}
 	scheduled := slices.ContainsFunc(k.GetSteps(), func(s *vaultpb.KeyStep) bool { return s.GetStep() == fsm.DueRotate.String() })
-	if len(k.GetSteps()) == 0 { // a node before release 0.6
-		scheduled = k.GetNextRotationAt() != nil
-	}
 	harm := RotationHarm(k, k.GetRollsOver())
 	switch {
 	case !scheduled || harm == "":

@@ -5,7 +5,6 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 )
@@ -16,8 +15,6 @@ func Unfinished(v *vaultpb.VersionDependants, destroying bool) string {
 	switch r := v.GetRemainder(); {
 	case v.GetFinish().GetFinished():
 		return ""
-	case r == nil && v.GetLastUsedAt() != nil:
-		return "it was used, and a node of " + since.Remainder.Older() + " cannot tell whether its callers have moved on"
 	case destroying && r.GetWrites() > r.GetRewraps():
 		return "stored data may need it: " + WritesAndRewraps(r)
 	case r.GetSigners() > 0:
@@ -59,7 +56,7 @@ func Unmoved(v *vaultpb.VersionDependants) (names []string) {
 	return names
 }
 
-// Outlived names those who called a version after its data lifetime. Below fsm.KeptLevel, such a version stays finished.
+// Outlived names those who called a version after its data lifetime.
 func Outlived(v *vaultpb.VersionDependants) []string {
 	if f := v.GetFinish(); fsm.Statement(f.GetStatement()) == fsm.ByDataLifetime {
 		return CallersSince(v, f.GetAt().AsTime())

@@ -91,8 +91,7 @@ type Condition struct {
 	Alike bool
 }
 
-// Conditions evaluates the rows of alert.Rules whose facts the status has. Unlike a node it does not wait for a condition to last,
-// and it works with nodes of an older release.
+// Conditions evaluates the rows of alert.Rules whose facts the status has. Unlike a node it does not wait for a condition to last.
 func Conditions(s *vaultpb.StatusReply, now time.Time) (all []Condition) {
 	cluster := clusterFacts(s, now)
 	for _, w := range wordings {

@@ -93,7 +93,7 @@ func requestToPB(r access.Request) *vaultpb.ChangeRequest {
 		warnings = append(wallet.RequestWarnings(r.OpenIn, r.ChangeRequest, r.Command), r.Warnings...)
 	}
 	return &vaultpb.ChangeRequest{
-		Id: r.ID(), State: r.State, Action: string(fsm.ActionOf(r.Command)), Words: fsm.Words(r.Command), Why: r.Notes(),
+		Id: r.ID(), State: r.State, Action: string(fsm.ActionOf(r.Command)), Words: fsm.Words(r.Command), Why: r.Why,
 		Requester: r.Requester, ExpiresAt: stamp(r.ExpiresAt()),
 		Repeat: fsm.Repeated(r.Command), EndedBy: string(r.EndedBy), EndedAt: stamp(r.EndedAt), EndReason: r.Reason,
 		Epoch: r.Epoch, OpenedIndex: r.Index, Command: r.ChangeRequest.Command, Basis: r.Basis[:],

@@ -29,7 +29,9 @@
 // transport/kind tell them apart: errors.Is(err, kind.NotFound).
 //
 // Key operations that are under way at the same time share a stream, unless they have call options or metadata other than
-// WithRequestID. Batch sends many in one call. Both fall back to unary calls on a node of an older release.
+// WithRequestID. Batch sends many in one call.
+//
+// Upgrade nodes before clients. A call that a node lacks fails with kind.Unsupported, and a node ignores a field that it does not know.
 //
 // Signer and Decrypter give private keys of the cluster to code that takes those of the standard library.
 // EncryptFile, DecryptFile, RewrapFile, SignFile and VerifyFile take streams of any size.

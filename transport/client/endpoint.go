@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -17,8 +18,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/since"
-	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
 const (
@@ -115,12 +114,7 @@ func (e *endpoint) call(ctx context.Context, method string, wants demand, args, 
 			return err
 		}
 	}
-	ctx = wants.headers(ctx)
-	err := e.invoke(ctx, method, args, reply, opts...)
-	if method == vaultpb.Crypto_Batch_FullMethodName && status.Code(err) == codes.Unimplemented {
-		return e.singly(ctx, args, reply, err)
-	}
-	return err
+	return e.invoke(wants.headers(ctx), method, args, reply, opts...)
 }
 
 // close ends the connection, and waits for its streams.
@@ -133,7 +127,19 @@ func (e *endpoint) close() error {
 // invoke makes one attempt. If the node was not reached the error says so in the words of the cause.
 func (e *endpoint) invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	err := kind.Received(e.conn.Invoke(ctx, method, args, reply, opts...))
-	return e.explained(since.ExplainMethod(method, err))
+	return e.explained(explainMissingCall(method, err))
+}
+
+// explainMissingCall says what to do about a node that lacks an RPC. method is gRPC's "/package.Service/Method".
+// The original text stays in the message, because a proxy without a route answers with the same code.
+func explainMissingCall(method string, err error) error {
+	// A handler's refusal has the same code, but it carries its kind in the details, and gRPC's own answer has none.
+	if status.Code(err) != codes.Unimplemented || len(status.Convert(err).Details()) > 0 {
+		return err
+	}
+	call := strings.Replace(method[strings.LastIndexByte(method, '.')+1:], "/", ".", 1)
+	return kind.New(kind.Unsupported, fmt.Sprintf("the node lacks the call %s (%v); upgrade nodes before clients", call, err),
+		map[string]string{kind.MetaTry: "conclave help upgrade"})
 }
 
 // explained puts the cause into the error of a node that was not reached.

@@ -66,7 +66,7 @@ func jwsSuite(key *vaultpb.Key, alg string) (suite, error) {
 	switch is := key.GetKind(); {
 	case key.GetIssues() != "":
 		return suite{}, invalid("key %s belongs to a CA or a JWT issuer, which signs by its templates and publishes its own keys", key.GetName())
-	case is != "" && is != "ordinary" && is != "public": // older nodes send no kind
+	case is != "" && is != "ordinary" && is != "public": // a destroyed key has no kind
 		return suite{}, invalid("key %s is of the kind %s, and JWTs need an ordinary key", key.GetName(), is)
 	case usual.jose == "":
 		return suite{}, invalid("key %s is for %s, and JWTs need a signing key pair such as ecdsa-p256", key.GetName(), key.GetAlgorithm())

@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -20,7 +18,8 @@ type SignedOff struct {
 	CallersIncomplete bool
 	// Skipped has the versions of the range that were not signed off, because they may be needed. They are no error.
 	Skipped []SkippedVersion
-	// Stopped reports that no version after the skipped one was signed off either. That happens only below feature level 6.
+	// Stopped reports that no version after the skipped one was signed off either. That happens only if the skipped
+	// version's destruction is held, and the version is not kept.
 	Stopped bool
 	// DestroyAt says when each of Versions will be destroyed if nobody intervenes, as far as that is planned.
 	DestroyAt map[uint32]time.Time
@@ -37,21 +36,16 @@ type SkippedVersion struct {
 
 // SignOff states that nobody needs the versions of a key below the given one, so that they can be destroyed. Call it after every
 // store and every backup has moved on, with the version that was primary when the re-encryption began. A later use of a version
-// withdraws its sign-off. Check [SignedOff.Skipped] for the versions that were seen to be needed. It needs feature level 5, and the
-// right sign-off or the right and approvals to destroy the key.
+// withdraws its sign-off. Check [SignedOff.Skipped] for the versions that were seen to be needed. It needs the right sign-off,
+// or the right and approvals to destroy the key.
 func (k Keys) SignOff(ctx context.Context, name string, below uint32, reason string) (SignedOff, error) {
 	return signedOff(k.client.SignOff(ctx, &vaultpb.SignOffRequest{Name: name, Below: below, Reason: reason}))
 }
 
 // SignOffVersion states that nobody needs one version, even if it is kept. It carries out a person's decision, so a job should not
-// call it for every version that [Keys.SignOff] skips. It needs the right and approvals to destroy the key. Below feature level 6
-// it gives kind.Unsupported.
+// call it for every version that [Keys.SignOff] skips. It needs the right and approvals to destroy the key.
 func (k Keys) SignOffVersion(ctx context.Context, name string, version uint32, reason string) (SignedOff, error) {
-	reply, err := k.client.SignOff(ctx, &vaultpb.SignOffRequest{Name: name, Version: version, Reason: reason})
-	if kind.Of(err) == kind.InvalidArgument { // an older node ignores the version, and complains of the missing range
-		err = since.SignOffVersion.Explain(ctx, k.client, "a sign-off of one version", err)
-	}
-	return signedOff(reply, err)
+	return signedOff(k.client.SignOff(ctx, &vaultpb.SignOffRequest{Name: name, Version: version, Reason: reason}))
 }
 
 func signedOff(reply *vaultpb.SignOffReply, err error) (SignedOff, error) {
@@ -72,7 +66,7 @@ func signedOff(reply *vaultpb.SignOffReply, err error) (SignedOff, error) {
 }
 
 // WithdrawSignOff withdraws the sign-off of one version, or of all versions (0), and holds any destruction that depended on it.
-// From feature level 6 those versions are then kept, and it also confirms that a version stays which a call has made kept.
+// Those versions are then kept, and it also confirms that a version stays which a call has made kept.
 func (k Keys) WithdrawSignOff(ctx context.Context, name string, version uint32, reason string) (Key, error) {
 	return repliedKey(k.client.WithdrawSignOff(ctx, &vaultpb.WithdrawSignOffRequest{Name: name, Version: version, Reason: reason}))
 }

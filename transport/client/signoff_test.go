@@ -1,21 +1,17 @@
 package client_test
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
 func TestASignOffReportsSkippedVersionsAndDestructions(t *testing.T) {
@@ -48,23 +44,5 @@ func TestASignOffReportsSkippedVersionsAndDestructions(t *testing.T) {
 	}
 	if _, err := keys.SignOffVersion(ctx, "k", 3, ""); !errors.Is(err, kind.InvalidArgument) {
 		t.Errorf("the primary version: %v", err)
-	}
-}
-
-func TestASignOffByVersionIsUnsupportedBelowItsLevel(t *testing.T) {
-	ctx, c := t.Context(), transporttest.Serve(t, vaulttest.StartAtLevel(t, fsm.KeptLevel-1))
-	keys := c.Client(nil).Keys()
-	valueOf(keys.Create(ctx, "k", "aes-256-gcm", nil))
-	valueOf(keys.Rotate(ctx, "k"))
-	for _, node := range []string{"this release", "release 0.6"} {
-		if _, err := keys.SignOffVersion(ctx, "k", 1, ""); !errors.Is(err, kind.Unsupported) {
-			t.Errorf("%s: %v", node, err)
-		}
-		c.Server("n1").Intercept(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-			if req, is := req.(*vaultpb.SignOffRequest); is {
-				req.Version = 0
-			}
-			return handle(ctx, req)
-		})
 	}
 }

@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -90,8 +91,8 @@ func TestConcurrentCallsShareAStream(t *testing.T) {
 
 func TestWithoutAStreamTheCallsAreUnary(t *testing.T) {
 	for name, end := range map[string]error{
-		"an older node": status.Error(codes.Unimplemented, "unknown method"),
-		"a full node":   kind.New(kind.Limit, "no memory", nil),
+		"a proxy without the route": status.Error(codes.Unimplemented, "unknown method"),
+		"a full node":               kind.New(kind.Limit, "no memory", nil),
 	} {
 		unary, streams := crowd(t, func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error { return end })
 		if unary != 336 || streams != 1 {
@@ -110,22 +111,22 @@ func TestWhatABrokenStreamTookIsSentAgain(t *testing.T) {
 	}
 }
 
-func TestABatchOnAnOlderNode(t *testing.T) {
+func TestACallThatTheNodeLacksSaysToUpgradeNodesFirst(t *testing.T) {
 	c := transporttest.Start(t, "n1")
 	api := c.Client(nil)
-	withKeys(t, api, "k")
-	c.Server("n1").Intercept(func(ctx context.Context, r any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-		if info.FullMethod == vaultpb.Crypto_Batch_FullMethodName {
-			return nil, status.Error(codes.Unimplemented, "unknown method")
+	err := api.Invoke(t.Context(), "/conclave.vault.v1.Keys/OfALaterRelease", &vaultpb.GetKeyRequest{}, &vaultpb.GetKeyRequest{})
+	for _, want := range []string{"the node lacks the call Keys.OfALaterRelease", "unknown method", "upgrade nodes before clients"} {
+		if kind.Of(err) != kind.Unsupported || !strings.Contains(err.Error(), want) {
+			t.Errorf("a missing call gives %v, want %q", err, want)
 		}
-		return handle(ctx, r)
+	}
+
+	const refusal = "no HSM has this algorithm"
+	c.Server("n1").Intercept(func(context.Context, any, *grpc.UnaryServerInfo, grpc.UnaryHandler) (any, error) {
+		return nil, kind.New(kind.Unsupported, refusal, nil)
 	})
-	good := vaultpb.NewItem(&vaultpb.EncryptRequest{Name: "k"})
-	good.Id, good.RequestId, good.MinIndex = 7, "mine", api.Token()
-	reply, err := api.Batch(t.Context(), &vaultpb.BatchRequest{Items: []*vaultpb.Item{vaultpb.NewItem(&vaultpb.MacRequest{Name: "x"}), good}})
-	if items := reply.GetItems(); err != nil || len(items) != 2 || kind.Of(items[0].Err()) != kind.NotFound ||
-		items[1].GetId() != 7 || len(items[1].GetEncrypt().GetCiphertext()) == 0 {
-		t.Errorf("%v, %v", reply, err)
+	if _, err := api.GetKey(t.Context(), &vaultpb.GetKeyRequest{Name: "k"}); kind.Of(err) != kind.Unsupported || err.Error() != refusal {
+		t.Errorf("the refusal of a call that the node has gives %v", err)
 	}
 }
 

@@ -17,22 +17,12 @@ var ErrNotVerified = kind.New(kind.NotVerified, "does not verify", nil)
 // valid: a caller who looks only at the error is never wrong. Without in.Strict, a signature of a suspended or compromised
 // version is valid, and the reply has a warning.
 func (c *Client) Verify(ctx context.Context, in *vaultpb.VerifyRequest, opts ...grpc.CallOption) (*vaultpb.VerifyReply, error) {
-	reply, err := verified(invoke[vaultpb.VerifyReply](ctx, c, vaultpb.Crypto_Verify_FullMethodName, in, opts))
-	return strictly(in.GetStrict(), reply, err)
+	return verified(invoke[vaultpb.VerifyReply](ctx, c, vaultpb.Crypto_Verify_FullMethodName, in, opts))
 }
 
 // VerifyMac checks a MAC, as Verify does a signature.
 func (c *Client) VerifyMac(ctx context.Context, in *vaultpb.VerifyMacRequest, opts ...grpc.CallOption) (*vaultpb.VerifyReply, error) {
-	reply, err := verified(invoke[vaultpb.VerifyReply](ctx, c, vaultpb.Crypto_VerifyMac_FullMethodName, in, opts))
-	return strictly(in.GetStrict(), reply, err)
-}
-
-// strictly does what a node of release 0.3 or earlier leaves undone, because it ignores the field strict.
-func strictly(strict bool, reply *vaultpb.VerifyReply, err error) (*vaultpb.VerifyReply, error) {
-	if strict && err == nil && reply.GetWarning() != "" {
-		return nil, reliable(reply, nil)
-	}
-	return reply, err
+	return verified(invoke[vaultpb.VerifyReply](ctx, c, vaultpb.Crypto_VerifyMac_FullMethodName, in, opts))
 }
 
 func verified(reply *vaultpb.VerifyReply, err error) (*vaultpb.VerifyReply, error) {

@@ -72,8 +72,8 @@ type SignedTransaction struct {
 
 // WalletRefusal says what to do about a transaction that a wallet has not signed.
 type WalletRefusal struct {
-	// Class is kind.RefusalSignedAlready, kind.RefusalLater or kind.RefusalNever. It is empty if the error is no decision of the wallet,
-	// or comes from a node before release 0.5. The transaction may then have been signed, so keep its nonce, inputs or bytes.
+	// Class is kind.RefusalSignedAlready, kind.RefusalLater or kind.RefusalNever. It is empty if the error is no decision of the wallet.
+	// The transaction may then have been signed, so keep its nonce, inputs or bytes.
 	Class   string
 	Request string // the request for approval to wait for, if any
 	// SignedWithdrawal is a withdrawal id in the call that the wallet has signed before, and SignedTransaction is the id of its latest

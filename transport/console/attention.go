@@ -71,9 +71,7 @@ func (v *visit) lookAtKeys(view *clusterView) error {
 		for _, k := range reply.GetItems() {
 			group.Keys = append(group.Keys, c.flag(k))
 		}
-		if more := reply.GetNextPageToken() != ""; more && reply.Total == nil { // a node of an earlier release
-			group.More = "Search for further " + c.Words
-		} else if more {
+		if reply.GetNextPageToken() != "" {
 			group.More = fmt.Sprintf("Show all %s %s", plain.Number(reply.GetTotal()), c.Words)
 		}
 		if len(group.Keys) > 0 || group.More != "" {

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -59,8 +60,10 @@ func (v *visit) lacksHardware() bool {
 	if err != nil || slices.ContainsFunc(nodes.GetItems(), (*vaultpb.Node).GetHardwareSafe) {
 		return false
 	}
-	status := v.briefStatus()
-	return status.GetCluster() != "" && !status.GetDev()
+	ctx, cancel := context.WithTimeout(v.ctx(), glance)
+	defer cancel()
+	status, err := v.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
+	return err == nil && !status.GetDev()
 }
 
 // preselectedClass returns the default class only while the cluster has none for production. Among those the user must choose: a class

@@ -11,7 +11,6 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -174,19 +173,6 @@ func serving(s *vaultpb.StatusReply) (n int) {
 		}
 	}
 	return n
-}
-
-// everyNodeHas reports false if the status cannot be read.
-func (v *visit) everyNodeHas(f since.Feature) bool { return f.Everywhere(v.briefStatus()) }
-
-// briefStatus asks once for each page, and briefly. The status is empty if it cannot be read.
-func (v *visit) briefStatus() *vaultpb.StatusReply {
-	if v.releases == nil {
-		ctx, cancel := context.WithTimeout(v.ctx(), glance)
-		defer cancel()
-		v.releases = cmp.Or(since.Status(ctx, v), &vaultpb.StatusReply{})
-	}
-	return v.releases
 }
 
 // halted reports whether no node uses keys. It is a remark, and does not wait for a node that is gone.

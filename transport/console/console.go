@@ -204,7 +204,6 @@ type visit struct {
 	session session
 
 	permissions map[right]permission // that this page has asked for
-	releases    *vaultpb.StatusReply // nil until everyNodeHas has asked
 }
 
 func (v *visit) ctx() context.Context   { return v.r.Context() }

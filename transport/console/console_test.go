@@ -512,19 +512,6 @@ func TestTheNetworkAndSealModesAreShown(t *testing.T) {
 	v.get("").says("Between dc1 and dc2: 80ms", "n1 to n2 (no relay)", "Serving lease10s", "wait 12s for a lost node")
 }
 
-func TestAnOlderNodeIsShownWithItsReleaseNumber(t *testing.T) {
-	c := transporttest.Start(t, "n1")
-	v, _, _ := locally(t, c, c.AdminCertificate)
-	c.Server("n1").Intercept(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-		reply, err := handle(ctx, req)
-		if status, ok := reply.(*vaultpb.StatusReply); ok && err == nil {
-			status.Nodes[0].Version = "v0.0.0-20261229233053-32b1ffaead65"
-		}
-		return reply, err
-	})
-	v.get("").says("Release0.3", "!32b1ffae")
-}
-
 func TestALogThatLiesDoesNotVerify(t *testing.T) {
 	c := transporttest.Start(t, "n1")
 	fill(c, 40)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"slices"
 	"time"
 	"unicode"
 
@@ -68,12 +67,11 @@ func download[T any](v *visit, name, command string, columns []sheet.Column[T], 
 
 // downloadKeys lists by name, because any other order scans the catalog for each page.
 func downloadKeys(v *visit) error {
-	filter := v.keyFilter()
-	q := filter.request()
+	q := v.keyFilter().request()
 	return download(v, "keys", "conclave report inventory --csv", sheet.Keys, func(token string) (sheetPage[*vaultpb.Key], error) {
 		q.PageToken, q.PageSize = token, downloadPage
 		page, err := v.ListKeys(v.ctx(), q)
-		return sheetPage[*vaultpb.Key]{rows: slices.DeleteFunc(page.GetItems(), filter.ofAnother), next: page.GetNextPageToken()}, err
+		return sheetPage[*vaultpb.Key]{rows: page.GetItems(), next: page.GetNextPageToken()}, err
 	})
 }
 

@@ -47,7 +47,7 @@ func TestAKeyThatStopsSoonIsNotGreen(t *testing.T) {
 
 	c.Server("n1").Intercept(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 		if _, lists := req.(*vaultpb.ListCalendarRequest); lists {
-			return nil, kind.New(kind.Unsupported, "an older node", nil)
+			return nil, kind.New(kind.Denied, "refused by the test", nil)
 		}
 		return handle(ctx, req)
 	})

@@ -66,7 +66,6 @@ type keysView struct {
 	Issuers                  map[string]issuerHealth
 	Versions                 []*vaultpb.VersionDependants // in the view of old versions
 	Total                    uint64                       // on all pages of a sorted list
-	Unsorted                 bool                         // the node has ignored Sort
 	After, Next              string                       // page tokens
 	Problem                  string                       // with the search
 	SeesAll                  bool                         // known only if nothing fits
@@ -106,7 +105,7 @@ func keysPage(v *visit) error {
 	if view.Folders, view.MoreFolders, err = v.subfolders(view.Folder, view.FoldersFrom); err == nil {
 		err = find(&view)
 	}
-	if kind.Of(err) == kind.InvalidArgument || kind.Of(err) == kind.Unsupported {
+	if kind.Of(err) == kind.InvalidArgument {
 		view.Problem, view.Next = message(err), ""
 	} else if err != nil {
 		return err
@@ -134,21 +133,11 @@ func (v *visit) findKeys(view *keysView) error {
 		if err != nil {
 			return err
 		}
-		owned := slices.DeleteFunc(slices.Clone(reply.GetItems()), view.ofAnother) // a node of an earlier release ignores the owner
-		view.Keys, view.Next = append(view.Keys, owned...), reply.GetNextPageToken()
-		view.Total, view.Unsorted = reply.GetTotal(), view.Sort != "" && reply.Total == nil
-		if len(owned) < len(reply.GetItems()) {
-			view.Total = 0
-		}
+		view.Keys, view.Next, view.Total = append(view.Keys, reply.GetItems()...), reply.GetNextPageToken(), reply.GetTotal()
 		if view.Next == "" || len(view.Keys) >= pageSize || time.Since(begun) > searchTime {
 			return nil
 		}
 	}
-}
-
-func (f keyFilter) ofAnother(key *vaultpb.Key) bool {
-	owner := strings.TrimPrefix(strings.TrimPrefix(f.Owner, "user/"), "foreign/")
-	return owner != "" && string(fsm.WhoOf(fsm.Actor(key.GetOwner()))) != owner
 }
 
 // order is a value of ListKeysRequest.order_by, and its name in the form.

@@ -124,7 +124,6 @@ func (p *proven) fails(err error) {
 type logView struct {
 	proven
 	logFilter
-	Forwards       bool   // the node runs an earlier release, and lists the oldest first
 	Archived       bool   // the search has reached the retention point
 	Older, Further string // where the list goes on
 }

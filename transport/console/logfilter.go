@@ -136,7 +136,6 @@ func (v *visit) choose(view *logView, into *vaultpb.ProveEventsRequest) error {
 		}
 		view.Further, view.Archived = page.GetNextPageToken(), page.GetArchived() != nil
 		if view.Further == "" || len(into.GetLeaves()) >= pageSize || time.Since(begun) > searchTime {
-			view.Forwards = len(into.GetLeaves()) > 1 && slices.IsSorted(into.GetLeaves())
 			return err
 		}
 	}

@@ -49,7 +49,7 @@ func TestSortingCoversAllPages(t *testing.T) {
 	c.Propose(fsm.UpdateKey{Name: filled(99), Owner: new(fsm.ActorOf(c.ID, fsm.RoleUser, "aaron"))})
 	c.Propose(fsm.UpdateKey{Name: filled(98), RotateEvery: new(48 * time.Hour)})
 	c.Propose(fsm.ChangeKey{Name: filled(150), Action: fsm.ActionSuspend, Reason: "odd"})
-	v, node, _ := locally(t, c, c.AdminCertificate)
+	v, _, _ := locally(t, c, c.AdminCertificate)
 	byName := v.collect("keys", keyRow)
 	for order, first := range map[string]int{"name": 0, "-name": 99, "owner": 99, "due": 98, "-state": 150, "last-used": 0} {
 		got := v.collect("keys?sort="+order, keyRow)
@@ -68,13 +68,6 @@ func TestSortingCoversAllPages(t *testing.T) {
 	kim := c.Issue(fsm.RoleUser, "kim", time.Hour, 0)
 	allow(t, c, &vaultpb.Grant{Who: "kim", Actions: []string{"encrypt"}, Path: "team-7"})
 	loggedIn(t, c, kim).get("keys?sort=owner").says("1 key.", "!aaron")
-
-	node.lie = func(reply any) {
-		if r, is := reply.(*vaultpb.ListKeysReply); is {
-			r.Total = nil
-		}
-	}
-	v.get("keys?sort=owner").says("lists keys only by name")
 }
 
 func TestTheFirstPageCountsWhatItDoesNotName(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/transport/advice"
-	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -22,9 +21,6 @@ func (v *visit) findOld(view *keysView) error {
 	for begun := time.Now(); ; {
 		q.PageToken = view.Next
 		page, err := v.ListDependants(v.ctx(), q)
-		if kind.Of(err) == kind.Unsupported {
-			return advice.ErrNoDependants
-		}
 		for _, d := range page.GetItems() {
 			lacks := func(part string) bool { return !strings.Contains(strings.ToLower(d.GetKey()), strings.ToLower(part)) }
 			if slices.ContainsFunc(keys.GetContains(), lacks) {

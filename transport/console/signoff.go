@@ -9,7 +9,6 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -46,20 +45,7 @@ func (s signOffView) Unnamed() int {
 // signOffPermission asks about a withdrawal, which the same callers may make. For a sign-off, Explain answers only for the grant of
 // that name. The answer has no approvals, which only a dry run knows.
 func (v *visit) signOffPermission(name string) (permission, error) {
-	p, err := v.permission(fsm.ActionWithdrawSignOff, name)
-	if kind.Of(err) == kind.InvalidArgument {
-		return permission{Refused: since.SignOff.Lacking("a sign-off")}, nil
-	}
-	if err != nil || p.Refused == "" {
-		return p, err
-	}
-	// An older node leaves the right to destroy out of its answer. If sign-off is denied there, the form's dry run says so.
-	destroy, err := v.permission(fsm.ActionDestroy, name)
-	if err != nil || !destroy.Offered() || v.everyNodeHas(since.EitherRight) {
-		return p, err
-	}
-	destroy.Needs = nil
-	return destroy, nil
+	return v.permission(fsm.ActionWithdrawSignOff, name)
 }
 
 // askedSignOff reads which version a form is about.
@@ -105,9 +91,6 @@ func (v *visit) previewSignOff(view *signOffView) error {
 	req := view.request()
 	req.DryRun = true
 	reply, err := v.SignOff(v.ctx(), req)
-	if view.Only {
-		err = since.SignOffVersion.Explain(v.ctx(), v, "a sign-off of one version", err)
-	}
 	if k := kind.Of(err); k == kind.Unavailable || k == kind.Deadline || k == kind.Unauthenticated {
 		return err
 	} else if err != nil {

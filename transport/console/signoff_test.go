@@ -1,12 +1,9 @@
 package console_test
 
 import (
-	"context"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
@@ -88,8 +85,8 @@ func TestEitherRightSignsOffAndWithdraws(t *testing.T) {
 	}
 }
 
-func TestTheRightToDestroySignsOffOnAnOlderNode(t *testing.T) {
-	c := transporttest.Serve(t, vaulttest.StartAtLevel(t, fsm.FinishedLevel, "n1"))
+func TestTheRightToDestroySignsOff(t *testing.T) {
+	c := transporttest.Start(t, "n1")
 	storedKey(t, c)
 	consoleOf := func(name string) *visitor {
 		v, _, _ := locally(t, c, c.Issue(fsm.RoleUser, name, time.Hour, 0))
@@ -101,36 +98,19 @@ func TestTheRightToDestroySignsOffOnAnOlderNode(t *testing.T) {
 	allow(t, c, &vaultpb.Grant{Who: "lee", Actions: []string{"destroy"}, Path: "k"})
 	allow(t, c, &vaultpb.Grant{Who: "lee", Actions: []string{"sign-off"}, Path: "k", Deny: true})
 	lee.get("key?name=k").says("Not finished", "!Sign off up to")
-
-	c.Server("n1").Intercept(explainingOneRight)
 	consoleOf("shop").get("key?name=k").says("!Sign off")
 	lee.get("sign-off?name=k&version=1").says("would refuse", "!Confirm")
 	kim.get("key?name=k").follow("Sign off up to version 1…").submit("confirm", "yes").says("Signed off version 1 of k.")
 	kim.follow("Withdraw sign-off of version 1…").submit().says("Withdrew the sign-off")
 }
 
-// explainingOneRight answers as release 0.6 does. It uses any because gRPC's signature does.
-func explainingOneRight(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	if q, is := req.(*vaultpb.ExplainRequest); is && q.GetAction() == string(fsm.ActionWithdrawSignOff) {
-		q.Action = string(fsm.ActionSignOff)
-	}
-	reply, err := handle(ctx, req)
-	if status, is := reply.(*vaultpb.StatusReply); is {
-		for _, n := range status.GetNodes() {
-			n.Understands = fsm.FinishedLevel
-		}
-	}
-	return reply, err
-}
-
-func TestASignOffNeedsARightAnOldVersionAndTheLevel(t *testing.T) {
-	c := transporttest.Serve(t, vaulttest.StartAtLevel(t, fsm.FinishedLevel-1, "n1"))
+func TestASignOffNeedsARightAndAnOldVersion(t *testing.T) {
+	c := transporttest.Start(t, "n1")
 	storedKey(t, c)
 	v := loggedIn(t, c, c.Issue(fsm.RoleUser, "shop", time.Hour, 0))
 	v.get("key?name=k").says("!Sign off")
 	v.get("sign-off?name=k&version=1").says("would refuse", "!archive", "!Confirm")
 	v = loggedIn(t, c, c.AdminCertificate)
-	v.get("sign-off?name=k&version=1").says("level 5", "!Confirm")
 	for _, version := range []string{"", "0", "2", "3", "x"} {
 		v.get("sign-off?name=k&version=" + version).says("choose one on the key's page")
 	}

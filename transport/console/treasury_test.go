@@ -22,7 +22,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
 // supplier has the checksum of EIP-55, and is an example of that document.
@@ -174,15 +173,6 @@ func TestAWalletsHistoryIsPagedBackwards(t *testing.T) {
 			t.Errorf("in pages of %d: %v", size, got)
 		}
 	}
-}
-
-func TestAReasonNeedsLevel3(t *testing.T) {
-	w := newTreasury(t, transporttest.Serve(t, vaulttest.StartAtLevel(t, 2, "n1")))
-	if err := w.pay(1_000_000, stranger, "invoice"); kind.Of(err) != kind.Unsupported {
-		t.Errorf("with a reason: %v", err)
-	}
-	loggedIn(t, w.Cluster, w.tara).get("requests").says("Nothing waits").get("request?id=" + w.waits(w.pay(1_000_000, stranger, ""))).
-		says("Pay 1,000,000 USDC")
 }
 
 // busy opens a request of many kinds, and a rescue. It returns the requests by what their pages must say.
@@ -393,14 +383,5 @@ func TestKeysAreFilteredByOwner(t *testing.T) {
 	}
 	v := loggedIn(t, c, c.AdminCertificate).get("keys?owner=aaron").says("2 keys.").get("keys?owner=aaron&sort=-name").says("2 keys.")
 	v.get("keys?owner=aar").says("No key")
-	c.Server("n1").Intercept(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-		if q, lists := req.(*vaultpb.ListKeysRequest); lists {
-			q.Owner = "" // as release 0.3 does
-		}
-		return handle(ctx, req)
-	})
-	older, _, _ := locally(t, c, c.AdminCertificate)
-	if got := older.collect("/console/keys?owner=aaron", keyRow); len(got) != 2 {
-		t.Errorf("with an older node: %v", got)
-	}
+
 }

@@ -207,7 +207,7 @@ func (v *visit) findUses(view *usageView) error {
 	return nil
 }
 
-// mayReadUsesOf takes an invalid question for a no. Either the path is malformed, or an older node does not know the right.
+// mayReadUsesOf takes an invalid question for a no, because the path is then malformed.
 func (v *visit) mayReadUsesOf(path string) (bool, error) {
 	may, err := v.may(string(fsm.ReadKeyUses), path)
 	if kind.Of(err) == kind.InvalidArgument {

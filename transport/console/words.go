@@ -35,7 +35,7 @@ var words = template.FuncMap{
 	"join":    func(all []string) string { return strings.Join(all, ", ") },
 	"past":    func(t *timestamppb.Timestamp) bool { return t.AsTime().Before(time.Now()) },
 
-	"lastUse": lastUse, "counted": plain.Count, "release": advice.Release, "keyKind": advice.KindName,
+	"lastUse": lastUse, "counted": plain.Count,
 	"place": advice.Place, "rotation": rotation, "controls": controls, "callers": callers, "lastUsedAt": advice.LastUse,
 	"finish": advice.FinishText, "finishable": finishable, "signedOff": signedOff, "periodEnded": periodEnded,
 	"keepCause": advice.KeepCause, "unmovedWrite": advice.UnmovedWrite, "agreementStopped": advice.AgreementStopped,

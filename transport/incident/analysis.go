@@ -3,7 +3,6 @@ package incident
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -119,9 +117,6 @@ func (a Analyst) Uses(ctx context.Context, req *vaultpb.ReplayUsesRequest, progr
 	for page, err := range client.Pages(ctx, a.access.ReplayUses, req, func(q *vaultpb.ReplayUsesRequest, at string) { q.PageToken = at }) {
 		if err != nil {
 			return nil, err
-		}
-		if page.GetVersion() != req.GetVersion() {
-			return nil, errors.New(since.UsesOfVersion.Lacking("telling versions apart") + "; ask about the whole key")
 		}
 		AddCoverage(all, page)
 		for _, sum := range page.GetItems() {

@@ -25,9 +25,6 @@ var engines = map[string]string{"": "transit", "x509": "pki", "ssh": "ssh"}
 // checkMount reads the record of the request's mount, and refuses the request if the mount is disabled.
 func (r *request) checkMount(ctx context.Context, folder string) error {
 	reply, err := r.keys.GetMount(ctx, &vaultpb.GetMountRequest{Folder: folder, SwitchesOnly: true})
-	if is(err, kind.Unsupported) { // the agent has reached a node of an older release, and such a cluster has no records
-		return nil
-	}
 	if r.mount = reply.GetMount(); r.mount.GetDisabled() {
 		return kind.New(kind.NotFound, fmt.Sprintf("no handler for route %.200q: the mount %s/ is disabled. Its keys still exist: "+
 			"enable the mount to use them again", r.path, r.mountPath), map[string]string{metaNoRoute: "true"})
@@ -235,7 +232,7 @@ func (r mounts) write(ctx context.Context) (any, error) {
 	if err := r.tune(ctx, m, r.object("config")); err != nil {
 		return nil, err
 	}
-	if err = r.setTuned(ctx, m); !disabled && is(err, kind.Denied, kind.Unsupported) {
+	if err = r.setTuned(ctx, m); !disabled && is(err, kind.Denied) {
 		r.warn("the mount works without being enabled, but nothing was recorded: %s", kind.Received(err))
 		return nil, nil
 	}

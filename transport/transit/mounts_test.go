@@ -7,9 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
 func TestMounts(t *testing.T) {
@@ -89,13 +87,4 @@ func TestLeaseTimesOfACAsMountCauseAWarning(t *testing.T) {
 func TestTerraformsPlansSettle(t *testing.T) {
 	t.Parallel()
 	start(t).play("terraform.txt", map[string]string{})
-}
-
-func TestBelowLevel3AMountIsRecordedWithoutItsOptions(t *testing.T) {
-	t.Parallel()
-	w := &world{Cluster: transporttest.Serve(t, vaulttest.StartAtLevel(t, 2, "n1", "n2")), t: t}
-	w.callers = map[string][]tls.Certificate{"owner": {w.AdminCertificate}}
-	w.expect(200, "level 3", "owner", "PUT", "sys/mounts/shop", `{"type": "transit", "description": "cards", "seal_wrap": true}`)
-	w.expect(200, "level 3", "owner", "PUT", "sys/mounts/shop/tune", `{"options": {"exportable": "true"}}`)
-	w.expect(200, `"description":"cards"`, "owner", "GET", "sys/mounts/shop", "")
 }

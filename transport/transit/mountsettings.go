@@ -7,7 +7,6 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
-	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -130,18 +129,13 @@ func (f settingForm) read(p *params, name string) []string {
 	return nil
 }
 
-// setTuned stores a record. A cluster whose feature level has no options and settings still records the rest.
+// setTuned stores a record, and warns if its class destroys versions.
 func (r mounts) setTuned(ctx context.Context, m *vaultpb.Mount) error {
 	err := r.setMount(ctx, m)
 	if err == nil {
 		r.noteDestroyingClass(ctx, m)
 	}
-	if !is(err, kind.Unsupported) || len(m.GetOptions())+len(m.GetSettings()) == 0 {
-		return err
-	}
-	r.warn("the options and the settings without effect were not recorded: %s", kind.Received(err))
-	m.Options, m.Settings = nil, nil
-	return r.setMount(ctx, m)
+	return err
 }
 
 // noteDestroyingClass says so if the mount's keys get a class that destroys versions. A caller who may not read the class learns of

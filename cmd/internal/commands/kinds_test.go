@@ -268,35 +268,19 @@ func (w kindsCluster) responds(is *fsm.KeyKind, name string) {
 	}
 }
 
-// A node of release 0.3 names no kinds and ignores the filter. One of a later release may name a kind that this program does not know.
-func TestKindsFromOtherReleases(t *testing.T) {
+// A node of a later release may name a kind that this program does not know.
+func TestAKindOfALaterRelease(t *testing.T) {
 	w := startKinds(t)
 	w.createAll()
-	naming := func(kind string) {
-		w.cluster.Server("n1").Intercept(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-			if q, is := req.(*vaultpb.ListKeysRequest); is {
-				q.Kinds = nil
+	w.cluster.Server("n1").Intercept(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		reply, err := handle(ctx, req)
+		if page, is := reply.(*vaultpb.ListKeysReply); is {
+			for _, k := range page.GetItems() {
+				k.Kind = "later"
 			}
-			reply, err := handle(ctx, req)
-			if page, is := reply.(*vaultpb.ListKeysReply); is {
-				for _, k := range page.GetItems() {
-					k.Kind = kind
-				}
-			}
-			return reply, err
-		})
-	}
-	naming("")
-	if out := w.do("key list --kind convergent,tang"); strings.Count(out, "\n") != 3 || !strings.Contains(out, " KIND\n") ||
-		!strings.Contains(out, " convergent\n") {
-		t.Errorf("from release 0.3: %s", out)
-	}
-	for name := range strings.FieldsSeq("ordinary public derived convergent x509-ca ssh-ca jwt-issuer wallet kmip-object tang tang-signer") {
-		if out := w.do("key list -o wide --kind " + name); !strings.Contains(out, w.keys[name]) || !strings.HasSuffix(out, " "+name+"\n") {
-			t.Errorf("%s from release 0.3: %s", name, out)
 		}
-	}
-	naming("later")
+		return reply, err
+	})
 	if out := w.do("export -o yaml"); strings.Contains(out, "k/plain") {
 		t.Errorf("keys of an unknown kind are described as if they were ordinary: %s", out)
 	}

@@ -24,7 +24,7 @@ import (
 //	stage earlier          has n1 list certificates as release 1f413370 does
 func stage(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) == 0 {
-		ts.Fatalf("usage: stage login|refuse|hold|earlier ARG...")
+		ts.Fatalf("usage: stage login|refuse|hold ARG...")
 	}
 	c, names := ts.Value(clusterKey{}).(*testCluster), args[1:]
 	switch args[0] {
@@ -34,8 +34,6 @@ func stage(ts *testscript.TestScript, neg bool, args []string) {
 		c.Server("n1").Intercept(refusing(names))
 	case "hold":
 		c.Server("n1").Intercept(holding(names))
-	case "earlier":
-		c.Server("n1").Intercept(withoutRevokedIndex)
 	default:
 		ts.Fatalf("stage: unknown verb %s", args[0])
 	}
@@ -81,14 +79,4 @@ func holding(held []string) grpc.UnaryServerInterceptor {
 		}
 		return answer, err
 	}
-}
-
-func withoutRevokedIndex(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	answer, err := handle(ctx, req)
-	if list, is := answer.(*vaultpb.ListCertificatesReply); is {
-		for _, c := range list.GetItems() {
-			c.RevokedIndex = 0
-		}
-	}
-	return answer, err
 }

@@ -225,7 +225,7 @@ func TestARefusedTakeoverChangesNothing(t *testing.T) {
 		}
 		return nil
 	})
-	wantRefused(2, "renew --revoke-others")
+	wantRefused(2, "upgrade nodes before clients")
 	h.node.Intercept(nil)
 	wantRefused(2, "leave out", "--cert", "other.crt")
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/big"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -28,9 +29,9 @@ var (
 	million           = fsm.Payment{Token: usdc, To: shop, Amount: "1000000000000"}
 )
 
-func read(t *testing.T, c fsm.Command, current ...string) approval.Brief {
+func read(t *testing.T, c fsm.Command) approval.Brief {
 	t.Helper()
-	return reported(t, c, &vaultpb.ChangeRequest{Current: current})
+	return reported(t, c, nil)
 }
 
 func encoded(t *testing.T, c fsm.Command) []byte {
@@ -49,7 +50,7 @@ func reported(t *testing.T, c fsm.Command, says *vaultpb.ChangeRequest) approval
 	signed := warrant.Request{Requester: "spiffe://c/user/app", Expires: now.UnixMilli(), Command: command}
 	b, err := approval.Read(&vaultpb.ChangeRequest{
 		Id: signed.ID(), State: "waiting", Requester: signed.Requester, ExpiresAt: timestamppb.New(now), Command: command,
-		Current: says.GetCurrent(), CurrentCommand: says.GetCurrentCommand(), Why: says.GetWhy(),
+		CurrentCommand: says.GetCurrentCommand(), Why: says.GetWhy(),
 		DestroysVersions: says.GetDestroysVersions(), DestroysAfter: says.GetDestroysAfter(),
 		Words: []string{"name: harmless"}, Action: "key.get", Quorums: []*vaultpb.Quorum{{Needs: "2 of @officers"}},
 	}, now)
@@ -171,22 +172,24 @@ func TestAWalletsRulesAreInWords(t *testing.T) {
 
 func TestADestructionHasItsVersionsAndDate(t *testing.T) {
 	c := fsm.ChangeKey{Name: "k", Action: fsm.ActionDestroy, Reason: "24h0m0s"}
-	b := read(t, c, "version: 1", "version: 3", "after: 168h0m0s")
+	says := &vaultpb.ChangeRequest{DestroysVersions: []uint32{1, 3}, DestroysAfter: durationpb.New(7 * day)}
+	b := reported(t, c, says)
 	has(t, lines(b.Reported)+b.Says(), "a rule requires 2 of @officers", "destroys: versions 1 and 3",
 		"2027-01-08 12:00 UTC at the earliest", "“24h0m0s”")
 	has(t, lines(read(t, c).Reported), "the shortest wait that the key's class allows")
-	says := &vaultpb.ChangeRequest{Current: []string{"version: 9"}, DestroysVersions: []uint32{1, 3}, DestroysAfter: durationpb.New(7 * day)}
-	has(t, lines(reported(t, c, says).Reported), lines(b.Reported))
 	c.After = day // the signed wait counts, whatever the node says
-	has(t, lines(read(t, c, "after: 168h0m0s").Reported), "2027-01-02 12:00 UTC")
+	has(t, lines(reported(t, c, says).Reported), "2027-01-02 12:00 UTC")
 }
 
 func TestANodeCannotHideASignedValue(t *testing.T) {
 	users := []fsm.Label{{Name: "users", Value: "eve"}}
 	c := fsm.UpdateKey{Name: "k", RotateEvery: new(3 * day), SetLabels: users, RemoveLabels: []string{"a"}}
-	b := read(t, c, "name: k", `set_labels: users="bob"`, `set_labels: a="1"`, "rotate_every: none")
+	was := fsm.UpdateKey{
+		Name: "k", RotateEvery: new(time.Duration(0)), SetLabels: []fsm.Label{{Name: "users", Value: "bob"}, {Name: "a", Value: "1"}},
+	}
+	b := reported(t, c, &vaultpb.ChangeRequest{CurrentCommand: encoded(t, was)})
 	has(t, fmt.Sprint(b.Changes), `{label users "bob" "eve"}`, `{label a "1" removed}`, "{rotation period none 3 days}")
-	b = read(t, c, fsm.Words(c)...)
+	b = reported(t, c, &vaultpb.ChangeRequest{CurrentCommand: encoded(t, c)})
 	has(t, b.Headline+lines(b.Terms), "Change the users", `label users: "eve"`, "3 days", "not harmless")
 }
 
@@ -215,11 +218,14 @@ func (n node) GetWalletAddress(context.Context, *vaultpb.GetWalletAddressRequest
 	return &vaultpb.WalletAddressReply{}, nil
 }
 
-// WalletHistory ignores the order, as release 0.3 does.
 func (n node) WalletHistory(_ context.Context, q *vaultpb.WalletHistoryRequest, _ ...grpc.CallOption) (*vaultpb.WalletHistoryReply, error) {
 	from, _ := strconv.Atoi(q.GetPageToken())
 	end := min(from+int(q.GetPageSize()), len(n.history))
-	page := &vaultpb.WalletHistoryReply{Items: n.history[from:end]}
+	history := slices.Clone(n.history)
+	if q.GetNewestFirst() {
+		slices.Reverse(history)
+	}
+	page := &vaultpb.WalletHistoryReply{Items: history[from:end]}
 	if end < len(n.history) {
 		page.NextPageToken = strconv.Itoa(end)
 	}
@@ -254,7 +260,7 @@ func TestEarlierPaymentsAndTheLimit(t *testing.T) {
 		{node{history: signed(0, 1, &vaultpb.WalletPayment{To: shop, Amount: "1", Allowance: true})}, never},
 		{node{history: signed(0, 1, to(shop[:20]+"7"+shop[21:]))}, "! lookalike: " + shop},
 		{node{history: signed(0, 1, to(other)), archived: true}, "not found (searched only 1 transaction, from 2027-01-01 12:00 UTC"},
-		{node{history: append(long, signed(2000, 1, to(shop))...)}, "only 2,000 transactions, from 2027-01-01 12:00 UTC to 2027-01-02 21:19"},
+		{node{history: append(signed(-1, 1, to(shop)), long...)}, "only 2,000 transactions, from 2027-01-01 12:00 UTC to 2027-01-02 21:19"},
 		{node{denies: true}, "paid before: not known: you may not read this wallet"},
 		{node{remaining: "1500000.5"}, "limit: 1,500,000.5 of 2,000,000 USDC per 24 hours remains, and 500,000.5 after this request"},
 		{node{remaining: "999999"}, "! limit: 999,999 of 2,000,000 USDC per 24 hours remains, which is less than this request"},
@@ -385,24 +391,10 @@ func TestUsersTextCannotPassForAChange(t *testing.T) {
 func TestChangesOfRulesComeFromTheSignedBytes(t *testing.T) {
 	alike := shop[:20] + "7" + shop[21:]
 	c := fsm.SetWalletRules{Rules: fsm.WalletRules{Rescue: alike, Descriptor: "d"}}
-	says := &vaultpb.ChangeRequest{Why: "the period is shorter\nperiod changes from 2h0m0s to 1h0m0s"}
-	has(t, lines(reported(t, c, says).Reported), "change: period changes from 2h0m0s to 1h0m0s") // an older node
+	says := &vaultpb.ChangeRequest{Why: "the period is shorter"}
 	says.CurrentCommand = encoded(t, fsm.SetWalletRules{Rules: fsm.WalletRules{Rescue: shop}})
-	has(t, lines(reported(t, c, says).Reported), "not period changes", "! change: the wallet gets its descriptor",
+	has(t, lines(reported(t, c, says).Reported), "! change: the wallet gets its descriptor",
 		"! change: rescue gets another address, which begins and ends like the old one\nold: "+shop+"\n! new: "+alike)
-}
-
-func TestAnOlderNodesChangesStillWarn(t *testing.T) {
-	rules := func(address, descriptor string) fsm.WalletRules {
-		assets := []fsm.Asset{{Symbol: "USDC.e", Contract: address}}
-		return fsm.WalletRules{Rescue: address, Descriptor: descriptor, Chains: []fsm.ChainRules{{ChainID: 1, Tokens: assets}}}
-	}
-	alike := shop[:20] + "7" + shop[21:]
-	was, c := rules(shop, ""), fsm.SetWalletRules{Rules: rules(alike, "d")}
-	says := &vaultpb.ChangeRequest{Why: "it is looser\n" + strings.Join(c.Rules.Difference(&was, fsm.Ethereum), "\n")}
-	replaced := " gets another address, which begins and ends like the old one\nold: " + shop + "\n! new: " + alike
-	has(t, lines(reported(t, c, says).Reported), "! change: the wallet gets its descriptor", "! change: rescue"+replaced,
-		"! change: chain 1, USDC.e, contract"+replaced)
 }
 
 func TestARescuePromisesOnlyWhatItCanMove(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 )
 
 // ReportDependants adds what depends on the versions whose use the open request with this id would end or narrow.
-func (b *Brief) ReportDependants(ctx context.Context, c advice.Records, id string) {
+func (b *Brief) ReportDependants(ctx context.Context, c vaultpb.KeysClient, id string) {
 	on := dependence.Narrowed(b.Command)
 	if !b.open || on == (dependence.Subject{}) {
 		return

@@ -14,13 +14,13 @@ import (
 
 // report adds what the node says about the request. It returns the signed terms that are not among the changes.
 func (b *Brief) report(r *vaultpb.ChangeRequest, terms []fsm.Term, now time.Time) []fsm.Term {
-	why, differences := splitWhy(r)
+	why := r.GetWhy()
 	b.Reported = notes(b.Command, why, r.GetQuorums())
 	for _, text := range r.GetWarnings() {
 		b.Reported = append(b.Reported, warning(nodeWarning, text))
 	}
 	was, err := fsm.DecodeCommand(r.GetCurrentCommand())
-	current := printedTerms(r.GetCurrent())
+	var current []fsm.Term
 	if err == nil && reflect.TypeOf(was) == reflect.TypeOf(b.Command) {
 		current = termsOf(was)
 	}
@@ -28,8 +28,6 @@ func (b *Brief) report(r *vaultpb.ChangeRequest, terms []fsm.Term, now time.Time
 	case fsm.SetWalletRules:
 		if old, typed := was.(fsm.SetWalletRules); typed && err == nil {
 			b.Reported = append(b.Reported, changesOfRules(c.Rules.Changes(&old.Rules, chainName))...)
-		} else {
-			b.Reported = append(b.Reported, changesOfRules(printedChanges(differences))...)
 		}
 	case fsm.ReleaseWallet:
 		if strings.HasPrefix(why, fsm.WhyWalletHeld) { // a wallet that has only stopped has forgotten nothing
@@ -98,16 +96,13 @@ func destruction(c fsm.ChangeKey, r *vaultpb.ChangeRequest, now time.Time) (all 
 	for _, v := range r.GetDestroysVersions() {
 		versions = append(versions, v)
 	}
-	wait := r.GetDestroysAfter().AsDuration()
-	if versions == nil {
-		versions, wait = printedDestruction(r)
-	}
 	if len(versions) == 1 {
 		all = append(all, fact("destroys", "version ", versions[0]))
 	} else if len(versions) > 1 {
 		all = append(all, fact("destroys", "versions ", several(versions, shown)))
 	}
-	if wait = cmp.Or(c.After, wait); wait == 0 {
+	wait := cmp.Or(c.After, r.GetDestroysAfter().AsDuration())
+	if wait == 0 {
 		return append(all, Fact{Name: "date", Value: "after the shortest wait that the key's class allows", Vague: true})
 	}
 	return append(all, fact("date", plain.Date(now.Add(wait)), " at the earliest, which is ", wait, " after the request is executed"))
@@ -116,13 +111,10 @@ func destruction(c fsm.ChangeKey, r *vaultpb.ChangeRequest, now time.Time) (all 
 // compare pairs the present values with the signed ones. It returns the signed terms that stay as they are, so that a node which
 // reports wrong values still hides none of them.
 func compare(current, signed []fsm.Term) (changes []Change, rest []fsm.Term) {
-	same := func(was, now fsm.Value) bool {
-		return was == printed(fsm.FormatValue(now)) || reflect.DeepEqual(was, now)
-	}
 	var changed []string
 	for _, t := range slices.Concat(signed, current) {
 		before, after := valuesOf(current, t.Name), valuesOf(signed, t.Name)
-		if !slices.EqualFunc(before, after, same) && !slices.Contains(changed, t.Name) {
+		if !reflect.DeepEqual(before, after) && !slices.Contains(changed, t.Name) {
 			name := cmp.Or(updateNames[t.Name], label(strings.TrimPrefix(t.Name, "class.")))
 			changed, changes = append(changed, t.Name), append(changes, Change{name, list(before), list(after)})
 		}

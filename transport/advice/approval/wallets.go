@@ -78,9 +78,6 @@ func (ws *Wallets) Report(ctx context.Context, b *Brief) {
 	}
 	if len(c.Transfer.Payments) > 0 {
 		w := ws.reportOf(ctx, b.Wallet)
-		if !slices.ContainsFunc(b.Reported, func(f Fact) bool { return f.Name == nodeWarning }) { // a node before release 0.5 sends none
-			facts = append(facts, toContracts(c)...)
-		}
 		facts = slices.Concat(facts, w.signedBefore(c), w.paid(c.Transfer))
 		if _, rescues := b.Command.(fsm.SignRescue); !rescues { // no limit applies to a rescue
 			facts = append(facts, w.limits(c)...)
@@ -152,7 +149,7 @@ func (ws *Wallets) ask(ctx context.Context, name string) *walletReport {
 	return w
 }
 
-// searched says how far the search went. It holds in either order, because a node of release 0.3 lists the oldest first.
+// searched says how far the search went.
 func (w *walletReport) searched() string {
 	switch {
 	case !w.partial && len(w.history) == 0:
@@ -162,21 +159,8 @@ func (w *walletReport) searched() string {
 	case len(w.history) == 0:
 		return "the nodes keep none of the wallet's history, and the archives were not searched"
 	}
-	ends := []time.Time{w.history[0].GetTime().AsTime(), w.history[len(w.history)-1].GetTime().AsTime()}
-	slices.SortFunc(ends, time.Time.Compare)
-	return fmt.Sprintf("searched only %s, from %s to %s", plain.Count(len(w.history), "transaction"), plain.Date(ends[0]), plain.Date(ends[1]))
-}
-
-// toContracts warns of payments to the contract of a token that the transfer moves.
-func toContracts(c fsm.SignTransfer) (all []Fact) {
-	for _, a := range c.Terms.Assets {
-		paysIt := func(p fsm.Payment) bool { return p.To == a.Contract && p.Allowance == fsm.NoAllowance }
-		if slices.ContainsFunc(c.Transfer.Payments, paysIt) {
-			all = append(all, Fact{Name: "recipient", Warns: true,
-				Value: "it is the contract or mint of " + a.Symbol + " itself, and what is paid to it is usually lost"})
-		}
-	}
-	return all
+	newest, oldest := w.history[0].GetTime().AsTime(), w.history[len(w.history)-1].GetTime().AsTime()
+	return fmt.Sprintf("searched only %s, from %s to %s", plain.Count(len(w.history), "transaction"), plain.Date(oldest), plain.Date(newest))
 }
 
 // signedBefore warns if the wallet has signed the same payments with the same memo, under any withdrawal id. It names the latest time.

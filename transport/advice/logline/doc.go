@@ -2,5 +2,5 @@
 //
 // An event's actor, action and subject say who did what, but the subject is often a serial number or "cluster". Describe adds to whom
 // it was done, and Search finds events by those same identities. Both read only the event itself, never the cluster's state, so they
-// also work on archives and with nodes of earlier releases. Callers must escape the texts, which include what users have written.
+// also work on archives. Callers must escape the texts, which include what users have written.
 package logline

@@ -52,7 +52,7 @@ var Keys = []Column[*vaultpb.Key]{
 	{"name", text((*vaultpb.Key).GetName)},
 	{"id", (*vaultpb.Key).GetId},
 	{"algorithm", (*vaultpb.Key).GetAlgorithm},
-	{"kind", advice.KindName},
+	{"kind", (*vaultpb.Key).GetKind},
 	{"class", text((*vaultpb.Key).GetClass)},
 	{"state", (*vaultpb.Key).GetState},
 	{"owner", text(func(k *vaultpb.Key) string { return string(fsm.ShortName(k.GetOwner())) })},

@@ -18,7 +18,7 @@ func (r *Request) addCurrent(s *fsm.State) (err error) {
 	if c, is := r.Command.(fsm.ChangeKey); is && c.Action == fsm.ActionDestroy {
 		r.addDestruction(s, k, c)
 	} else if was := current(s, k, r.Command); was != nil {
-		if _, rules := was.(fsm.SetWalletRules); !rules { // Difference has their text
+		if _, rules := was.(fsm.SetWalletRules); !rules { // their text can be long, and clients compare the encoded rules
 			r.Current = fsm.Words(was)
 		}
 		r.CurrentCommand, err = fsm.EncodeCommand(was)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -27,9 +26,7 @@ type Request struct {
 	State   string // one of the above, or how it ended
 	Command fsm.Command
 	Quorums []Quorum
-	// Difference is that of a wallet's rules. It can be long, so lists leave it out.
-	Difference []string
-	// Current has the present values of what an open request would replace. Lists leave it out too.
+	// Current has the present values of what an open request would replace. Lists leave it out.
 	Current []string
 	// CurrentCommand has them as an encoded command.
 	CurrentCommand []byte
@@ -40,11 +37,6 @@ type Request struct {
 	Warnings []string
 	// OpenIn is the state in which the request is waiting or approved; nil for any other request.
 	OpenIn *fsm.State
-}
-
-// Notes are what approvers must know beside the command, a line for each.
-func (r Request) Notes() string {
-	return strings.TrimPrefix(strings.Join(append([]string{r.Why}, r.Difference...), "\n"), "\n")
 }
 
 // Quorum is how far one rule of a request has come.
@@ -130,7 +122,6 @@ func (k *Keeper) Request(ctx context.Context, c policy.Principal, id string) (Re
 		return Request{}, 0, fmt.Errorf("%w: there is no such request, or you are not among its approvers with this credential", guard.ErrNotFound)
 	}
 	found := k.request(s, r)
-	found.Difference = s.Wallets().Difference(r)
 	if found.State == Waiting || found.State == Approved {
 		known, _ := k.plane.Clock.Known()
 		now := max(s.Time(), fsm.TimeOf(known))

@@ -13,7 +13,6 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
 	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/transport/client"
-	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/identity/oidc"
 )
@@ -45,12 +44,6 @@ Write a nested claim with a slash: kubernetes.io/namespace.`,
 			return e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
 				req.Authority.Name, req.RequestId = args[0], e.Flags.RequestID
 				reply, err := c.TrustAuthority(cmd.Context(), req)
-				if kind.Of(err) == kind.Unsupported && p.GetRenewableFor() != nil && !cmd.Flags().Changed("renewable-for") {
-					p.RenewableFor = nil // only the preset asked for it, and the preset must work at every feature level
-					if reply, err = c.TrustAuthority(cmd.Context(), req); err == nil {
-						e.Say("warning: sessions cannot be renewed below feature level 3; repeat this command after conclave level raise")
-					}
-				}
 				if err = e.Show(reply, err); err == nil {
 					warnOfThieves(cmd.Context(), e, c, args[0])
 					warnOfSkippedKeys(cmd.Context(), e, c, args[0])

@@ -45,14 +45,11 @@ func showUnused(
 // whyUnknown says how a grant may have been used without a record. It is empty if that is ruled out.
 func whyUnknown(g *vaultpb.Grant, uses *vaultpb.ReplayUsesReply) string {
 	_, inGap := slices.BinarySearch(uses.GetUnknownGrants(), g.GetId())
-	onlyLogs := !uses.GetFromSummary()
 	switch {
-	case inGap, onlyLogs && len(uses.GetGaps()) > 0:
+	case inGap, !uses.GetFromSummary(): // the usage logs alone lack the operations with public keys
 		return "the record has gaps"
 	case gives(g, func(d *fsm.Deed) bool { return !d.Uses() && !fsm.RoleUser.Has(d) }):
 		return "it also allows actions other than key use; see conclave log list"
-	case onlyLogs && gives(g, func(d *fsm.Deed) bool { return d.Uses() && !d.Has(fsm.NeedsMaster) }):
-		return "the node's release does not report operations with public keys; upgrade it"
 	}
 	return ""
 }

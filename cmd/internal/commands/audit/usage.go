@@ -127,10 +127,6 @@ also need --log-key. They identify keys by ID. If you have specified a cluster, 
 			ask := func(ctx context.Context, q *vaultpb.ListUsesRequest, opts ...grpc.CallOption) (*vaultpb.ListUsesReply, error) {
 				reply, err := list(ctx, q, opts...)
 				missing = reply.GetUnanswered()
-				if err == nil && q.GetVersion() != 0 { // nodes up to release 0.4 ignore it
-					other := func(u *vaultpb.Use) bool { return u.GetKey() != "" && u.GetVersion() != q.GetVersion() }
-					reply.Items = slices.DeleteFunc(reply.Items, other)
-				}
 				return reply, err
 			}
 			if csv {

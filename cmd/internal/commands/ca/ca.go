@@ -203,6 +203,9 @@ func caCreate(e *cli.Env) *cobra.Command {
 	var subject func() error
 	c := ofIssuer(e, "create NAME", "Create a CA's key and certificate", func(cmd *cobra.Command, c *client.Client, args []string) error {
 		n.key.Name, n.certificate.Key, n.given = args[0], args[0], cmd.Flags().Changed
+		if err := checkLevel(cmd.Context(), c); err != nil {
+			return err
+		}
 		if n.orderLife = n.certificate.GetLife(); n.onlyOrders() {
 			return n.order(cmd.Context(), e, c, e.Flags.RequestID)
 		}
@@ -287,7 +290,7 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 			return err
 		}
 	}
-	if err := checkPublishFirst(ctx, c, n.publishBefore); err != nil {
+	if err := checkPublishFirst(n.publishBefore); err != nil {
 		return err
 	}
 	n.certificate.RequestId = e.Flags.RequestID
@@ -336,7 +339,6 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 			return err
 		}
 		WarnOf(e, []string{reply.GetWarning()})
-		n.warnIfSubjectStays(e, reply.GetCsr())
 		install := suggest.Command("conclave ca install %s --chain FILE", name)
 		if n.present != nil {
 			install += " (add --publish-before 2d, so that relying parties get its CRL first)"
@@ -349,7 +351,6 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 			return err
 		}
 		warnOfIssue(e, signed)
-		n.warnIfSubjectStays(e, signed.GetCertificate())
 		set.Chain = signed.GetCertificate() + signed.GetChain()
 		if n.autoRenew {
 			return n.installAndOrder(ctx, e, c, set)
@@ -415,9 +416,6 @@ func (n *newIssuer) checkPlan(ctx context.Context, c *client.Client) error {
 		}
 	}
 	_, err := c.CheckIssuer(ctx, plan)
-	if kind.Of(err) == kind.Unsupported { // a node of an older release, during an upgrade
-		return nil
-	}
 	return err
 }
 
@@ -445,8 +443,13 @@ func caInstall(e *cli.Env) *cobra.Command {
 		if len(chain) == 0 {
 			return cli.BadArgument(file+" is empty", "")
 		}
-		if err := checkPublishFirst(cmd.Context(), c, set.GetPublishBefore()); err != nil {
+		if err := checkPublishFirst(set.GetPublishBefore()); err != nil {
 			return err
+		}
+		if set.GetPublishBefore() != nil {
+			if err := checkLevel(cmd.Context(), c); err != nil {
+				return err
+			}
 		}
 		set.RequestId, set.Name, set.Chain = e.Flags.RequestID, args[0], string(chain)
 		reply, err := c.SetIssuer(cmd.Context(), set)

@@ -18,7 +18,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/publish"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -27,21 +26,11 @@ func fetchPublished(ctx context.Context, c *client.Client, name, file string) ([
 	return reply.GetBody(), err
 }
 
-// fetchBundle is fetchPublished for a file of since.Bundles. An older node answers as if the CA lacked the file,
-// which would send the user looking for a fault in the CA. It warns of what the bundle lacks.
+// fetchBundle is fetchPublished for all roots of a CA, or all CRLs of its chain. It warns of what the bundle lacks.
 func fetchBundle(ctx context.Context, e *cli.Env, c *client.Client, name, file string) ([]byte, error) {
 	reply, err := c.GetPublished(ctx, &vaultpb.GetPublishedRequest{Name: name, File: file})
-	if kind.Of(err) != kind.NotFound {
-		e.Warn(reply.GetWarnings())
-		return reply.GetBody(), err
-	}
-	status := since.Status(ctx, c)
-	_, chainErr := fetchPublished(ctx, c, name, "-/chain.pem")
-	if status == nil || chainErr != nil || since.Bundles.Everywhere(status) {
-		return nil, err
-	}
-	return nil, kind.New(kind.NotFound, "a node of "+since.Bundles.Older()+" does not publish "+file+"; ask an upgraded node",
-		map[string]string{kind.MetaTry: "conclave status"})
+	e.Warn(reply.GetWarnings())
+	return reply.GetBody(), err
 }
 
 func caCRL(e *cli.Env) *cobra.Command {

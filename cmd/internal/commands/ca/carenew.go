@@ -8,7 +8,6 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -33,11 +32,8 @@ func (n *newIssuer) order(ctx context.Context, e *cli.Env, c *client.Client, req
 	if err != nil {
 		return err
 	}
-	switch order := reply.GetIssuer().GetAutoRenew(); {
-	case n.autoRenew && order == nil:
-		return since.AutoRenew.Missing("--auto-renew")
-	case order.GetObstacle() != "":
-		e.Say("warning: %s cannot renew itself: %s", name, order.GetObstacle())
+	if obstacle := reply.GetIssuer().GetAutoRenew().GetObstacle(); obstacle != "" {
+		e.Say("warning: %s cannot renew itself: %s", name, obstacle)
 	}
 	if n.autoRenew && n.given("auto-renew") {
 		defer e.Say("each renewal has a new key, subject and CRL, so relying parties must trust the root, and those that read CRLs "+

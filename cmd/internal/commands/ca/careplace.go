@@ -1,11 +1,10 @@
 package ca
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -18,9 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/certs/certname"
 	"github.com/conclave-vault/conclave/vault/issuer"
 )
 
@@ -67,46 +64,27 @@ func (n *newIssuer) inheritsSubject() bool {
 	return n.present != nil && !n.given("subject") && (n.given("parent") || n.given("request") || n.presentIsRoot)
 }
 
-// inherit has the node take each term without a flag from the present certificate. A node of release 0.6 cannot, and would sign
-// a CA without limits, so the fields have the present values too.
+// inherit has the node take each term without a flag from the present certificate, and names the constraints that stay.
 func (n *newIssuer) inherit(e *cli.Env) {
 	defer n.dropEmptyTerms()
-	if n.present == nil {
-		return
-	}
-	next := &n.certificate
-	if n.inheritsSubject() {
-		parts, _ := certname.Decode(n.present.RawSubject) // the node refuses a subject that cannot be read
-		for _, a := range slices.Concat(parts...) {
-			next.Subject = append(next.Subject, &vaultpb.Label{Name: a.Type, Value: a.Value})
-		}
-	}
-	if n.request != "" {
+	if n.present == nil || n.request != "" {
 		return
 	}
 	for _, term := range issuer.Terms() {
 		if flag := termFlags[term]; flag == "" || !n.given(flag) {
-			next.Inherit = append(next.Inherit, string(term))
+			n.certificate.Inherit = append(n.certificate.Inherit, string(term))
 		}
 	}
 	was := issuer.LimitsOf(n.present)
-	next.Uris = was.URIs
-	if n.presentIsRoot == (next.GetName() == next.GetKey()) {
-		next.Life = cmp.Or(n.orderLife, durationpb.New(issuer.LifeOf(n.present)))
-	}
-	if !n.given("path-length") && n.present.MaxPathLen >= 0 {
-		next.PathLength = was.PathLength
-	}
-	keep := func(flag string, into *[]string, had []string) {
+	sayKept := func(flag string, had []string) {
 		if !n.given(flag) && len(had) > 0 {
-			*into = had
 			e.Say("--%s stays %s; to remove the constraint, pass --%[1]s ''", flag, strings.Join(had, " "))
 		}
 	}
-	keep("permit", &next.Permitted, was.Permitted)
-	keep("exclude", &next.Excluded, was.Excluded)
-	keep("usage", &next.Usages, was.Usages)
-	keep("policy", &next.Policies, was.Policies)
+	sayKept("permit", was.Permitted)
+	sayKept("exclude", was.Excluded)
+	sayKept("usage", was.Usages)
+	sayKept("policy", was.Policies)
 }
 
 // dropEmptyTerms removes the empty values by which flags ask for no constraint.
@@ -114,23 +92,6 @@ func (n *newIssuer) dropEmptyTerms() {
 	next := &n.certificate
 	for _, list := range []*[]string{&next.Permitted, &next.Excluded, &next.Usages, &next.Policies} {
 		*list = slices.DeleteFunc(*list, func(text string) bool { return text == "" })
-	}
-}
-
-// warnIfSubjectStays notices a node of release 0.6 by the certificate, or the request, that it has made for a new key.
-func (n *newIssuer) warnIfSubjectStays(e *cli.Env, text string) {
-	block, _ := pem.Decode([]byte(text))
-	if block == nil || !n.inheritsSubject() || bytes.Contains(block.Bytes, n.present.RawSubjectPublicKeyInfo) {
-		return
-	}
-	var subject string
-	if c, err := x509.ParseCertificate(block.Bytes); err == nil {
-		subject = c.Subject.String()
-	} else if r, err := x509.ParseCertificateRequest(block.Bytes); err == nil {
-		subject = r.Subject.String()
-	}
-	if subject == n.present.Subject.String() {
-		e.Say("warning: a node of %s has kept the subject; see: conclave help ca-same-subject", since.Inherit.Older())
 	}
 }
 
@@ -157,23 +118,31 @@ func publishFlag(c *cobra.Command, into **durationpb.Duration) {
 		"publish the new key version's CRL for this long before it issues, such as 2d; the old version issues in the meantime")
 }
 
-// checkPublishFirst comes before anything is signed. A node of release 0.6 would ignore the wait, and switch at once.
-func checkPublishFirst(ctx context.Context, c *client.Client, wait *durationpb.Duration) error {
+// checkPublishFirst comes before anything is signed. wait is nil without --publish-before.
+func checkPublishFirst(wait *durationpb.Duration) error {
 	if wait == nil {
 		return nil
 	}
 	if err := fsm.CheckPublicationPeriod(wait.AsDuration()); err != nil {
 		return cli.BadArgument("--publish-before: "+err.Error(), "--publish-before 2d")
 	}
+	return nil
+}
+
+// inheritLevel is the first feature level at which every node knows the request fields inherit and publish_before.
+const inheritLevel = 6
+
+// checkLevel refuses a cluster that may have a node which ignores those fields. Such a node would sign a CA without the limits of its
+// present certificate, or switch to a new version at once, and it does not refuse calls by itself.
+func checkLevel(ctx context.Context, c *client.Client) error {
 	status, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
-	if err != nil {
+	if err != nil || status.GetFeatureLevel() >= inheritLevel {
 		return err
 	}
-	if !since.PublishFirst.InForce(status) {
-		return kind.New(kind.Unsupported, since.PublishFirst.NeedsLevel("--publish-before", status).Error(),
-			map[string]string{kind.MetaTry: "conclave help upgrade; or omit it, and have relying parties fetch the CRLs at once"})
-	}
-	return nil
+	why := fmt.Sprintf("the cluster is at feature level %d, and this command needs level %d; nothing was changed",
+		status.GetFeatureLevel(), inheritLevel)
+	try := fmt.Sprintf("upgrade every node (conclave help upgrade), then run: conclave level raise %d", inheritLevel)
+	return kind.New(kind.Unsupported, why, map[string]string{kind.MetaTry: try})
 }
 
 // sayInstalled follows a change of a CA with what its operator must know now, while they are there.

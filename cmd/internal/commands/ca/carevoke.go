@@ -18,7 +18,6 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -143,8 +142,7 @@ const othersRemain = "the CA has other certificates that are still valid"
 func revokeOthers(ctx context.Context, e *cli.Env, c *client.Client, req *vaultpb.RevokeIssuedRequest, first *vaultpb.IssuedReply) error {
 	if first.GetAuthority() == nil {
 		warnOfIssue(e, first)
-		why := "only this certificate is revoked, because the node does not know it as a CA's" +
-			since.RevokedAuthority.OrOlder(since.Status(ctx, c)) + "; revoke the others by serial number"
+		why := "only this certificate is revoked, because the node does not know it as a CA's; revoke the others by serial number"
 		return errors.Join(e.Print(issuedObject(first)), kind.New(kind.Unsupported, why,
 			map[string]string{kind.MetaTry: suggest.Command("conclave ca certificates %s", req.GetName())}))
 	}

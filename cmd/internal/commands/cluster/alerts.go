@@ -9,7 +9,6 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
-	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
@@ -60,10 +59,6 @@ Exit codes: 0 if there are no alerts, 11 if there are any, 6 if no node responds
 				}
 				texts = append(texts, fmt.Sprintf("%s\n  what: %s\n  why:  %s\n  next: %s\n", quote.Line(head), quote.Line(a.GetWhat()), quote.Line(a.GetWhy()), quote.Line(a.GetNext())))
 				texts[len(texts)-1] += acknowledgeLine(a)
-			}
-			if level := reply.GetFeatureLevel(); level > 0 && level < fsm.MisuseLevel {
-				e.Say("note: misuse raises no alert below feature level %d, and the cluster is at level %d; see: conclave help upgrade",
-					fsm.MisuseLevel, level)
 			}
 			status := cli.Message(reply.ProtoReflect())
 			listed := cli.Object{{Name: "alerts", Value: status.Get("alerts")}, {Name: "notices", Value: status.Get("notices")}}

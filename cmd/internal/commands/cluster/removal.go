@@ -25,8 +25,7 @@ type removal struct {
 	away   string // set by check: the voters for which the removal would wait
 }
 
-// check warns, or with --if-safe refuses, if the quorum would depend on the node that leaves. It uses only Status, so it works with nodes
-// of every release.
+// check warns, or with --if-safe refuses, if the quorum would depend on the node that leaves.
 func (r *removal) check(ctx context.Context, e *cli.Env, c *client.Client) error {
 	if r.ifSafe && r.req.GetStolen() {
 		return kind.New(kind.InvalidArgument, "--if-safe does not go with --stolen: remove a stolen node at once", nil)
@@ -76,17 +75,13 @@ func (r *removal) advice() string {
 }
 
 // send requests the removal, after check.
-func (r *removal) send(ctx context.Context, c *client.Client) (reply *vaultpb.ChangeNodeReply, err error) {
+func (r *removal) send(ctx context.Context, c *client.Client) (*vaultpb.ChangeNodeReply, error) {
+	req := proto.CloneOf(r.req)
 	if r.ifSafe { // the node checks again, because a voter may have failed while the user was confirming
-		checked := proto.CloneOf(r.req)
-		checked.Action = vaultpb.NodeAction_NODE_ACTION_REMOVE_IF_SAFE
-		reply, err = c.ChangeNode(ctx, checked)
+		req.Action = vaultpb.NodeAction_NODE_ACTION_REMOVE_IF_SAFE
 	}
-	// A node of release 0.6 rejects that action, so check has to suffice. A request that is invalid for another reason fails again.
-	if !r.ifSafe || kind.Of(err) == kind.InvalidArgument {
-		reply, err = c.ChangeNode(ctx, r.req)
-	}
-	if r.away != "" && kind.Of(err) == kind.BarrierPending { // an older node gives no advice
+	reply, err := c.ChangeNode(ctx, req)
+	if req.GetStolen() && r.away != "" && kind.Of(err) == kind.BarrierPending { // the node advises only on other removals
 		metadata := map[string]string{}
 		maps.Copy(metadata, kind.Metadata(err))
 		metadata[kind.MetaTry] = r.advice()

@@ -42,7 +42,7 @@ conclave token list.`,
 	return c
 }
 
-// certificateFilter selects certificates in the client, so that it also works with nodes of earlier releases.
+// certificateFilter selects certificates in the client.
 type certificateFilter struct {
 	names, roles  []string
 	valid, latest bool

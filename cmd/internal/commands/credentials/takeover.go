@@ -22,7 +22,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/incident"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
@@ -148,16 +147,10 @@ func (t *takeover) ownPair() (tls.Certificate, error) {
 
 // tryListing shows that the cluster accepts a pair, and that the node can list a holder's credentials.
 func (t *takeover) tryListing(pair tls.Certificate) error {
-	err := with(t.cfg, pair, func(c *client.Client) error {
+	return with(t.cfg, pair, func(c *client.Client) error {
 		_, err := c.ListOwnCredentials(t.cmd.Context(), &vaultpb.ListOwnCredentialsRequest{PageSize: 1})
 		return err
 	})
-	if kind.Of(err) == kind.Unsupported {
-		return kind.New(kind.Unsupported, since.ListOwnCredentials.Lacking("--take-over")+"; nothing was changed", map[string]string{
-			kind.MetaTry: "add the context with --addr, --cacert, --cert and --key, and then run: conclave client-cert renew --revoke-others",
-		})
-	}
-	return err
 }
 
 func (t *takeover) checkIssued() error {

@@ -2,7 +2,6 @@ package impact
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -78,8 +77,7 @@ func (p *Preview) Flag(c *cobra.Command) {
 // Show is the dry run. Programs get the answer on stdout too.
 func (Preview) Show(ctx context.Context, e *cli.Env, c *client.Client, name string, version uint32) error {
 	answer := ofKey(ctx, c, name, version)
-	// An older node's partial answer says so in words, but a program would take it for complete.
-	if partial := errors.Is(answer.Err, advice.ErrNoDependants) && len(answer.Items) > 0; answer.Err != nil && (!partial || e.Structured()) {
+	if answer.Err != nil {
 		return answer.Err
 	}
 	Say(e, answer)

@@ -9,7 +9,7 @@ import (
 )
 
 // Orphans returns the names that have access within a path although nobody can call by them, each with the cause. It includes the names
-// in the label users. A node of release 0.4 or earlier reports none.
+// in the label users.
 func Orphans(ctx context.Context, c *client.Client, path string) (map[string]string, error) {
 	reply, err := c.WhoCan(ctx, &vaultpb.WhoCanRequest{Action: string(fsm.OpSign), Path: path})
 	all := map[string]string{}

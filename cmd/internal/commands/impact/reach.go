@@ -89,7 +89,7 @@ type credential struct {
 	groups    []string
 	expired   bool
 	revoked   bool
-	revokedAt uint64 // a log index; nodes of earlier releases do not report it
+	revokedAt uint64 // a log index
 }
 
 func (r Reach) tokens(ctx context.Context) (all []credential, err error) {
@@ -159,10 +159,6 @@ func (r Reach) Ended(ctx context.Context, index uint64) {
 	expired := 0
 	people, n := map[fsm.Who]bool{}, 0
 	for _, c := range all {
-		if c.revoked && c.revokedAt == 0 {
-			r.Env.Say("this node's release does not report what a revocation reached; see conclave client-cert list and conclave token list")
-			return
-		}
 		if c.revoked && c.revokedAt == index && !c.expired {
 			n, people[c.who] = n+1, true
 		} else if c.revoked && c.revokedAt == index {

@@ -11,12 +11,9 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/credentials"
-	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/transport/client"
-	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 )
@@ -47,32 +44,17 @@ func (o *onboarding) readCSR() error {
 }
 
 // fitTo settles what depends on the cluster, before a certificate exists.
-func (o onboarding) fitTo(e *cli.Env, cluster *vaultpb.StatusReply) error {
-	level, needed := cluster.GetFeatureLevel(), fsm.OpFetch.Deed().Level()
-	if o.noFetch {
-		needed = fsm.OpObjectEncrypt.Deed().Level()
-	}
-	if o.request.GetTtl().AsDuration() > pki.MaxClientLife {
-		needed = max(needed, fsm.ApplianceLevel)
-	}
-	if level < needed {
-		const format = "this KMIP client needs feature level %d, and the cluster is at level %d: upgrade every node, and raise the level"
-		return kind.New(kind.Unsupported, fmt.Sprintf(format, needed, level), map[string]string{kind.MetaTry: "conclave help upgrade"})
-	}
+func (o onboarding) fitTo(cluster *vaultpb.StatusReply) {
 	switch {
 	case o.request.GetTtl() != nil:
 	case o.product != appliance:
 		o.request.Ttl = durationpb.New(kmipClientLife)
-	case level >= fsm.ApplianceLevel:
-		o.request.Ttl = durationpb.New(applianceLife)
 	default:
-		o.request.Ttl = durationpb.New(pki.MaxClientLife)
-		e.Say("warning: below feature level %d, a certificate lasts at most 398 days", fsm.ApplianceLevel)
+		o.request.Ttl = durationpb.New(applianceLife)
 	}
 	// A sealed cluster cannot sign, but it can still record a certificate that a database accepts.
 	unsealed := slices.ContainsFunc(cluster.GetNodes(), func(n *vaultpb.NodeStatus) bool { return n.GetLease() && !n.GetSealed() })
 	o.request.Chained = unsealed || o.product == appliance || o.request.GetTtl().AsDuration() > pki.MaxClientLife
-	return nil
 }
 
 // issue writes the certificate and the CA's, and a new key unless the appliance has its own.
@@ -90,9 +72,8 @@ func (o onboarding) issue(e *cli.Env, cmd *cobra.Command, c *client.Client, file
 	leaf, errLeaf := x509.ParseCertificate(reply.GetCertificate())
 	ca, errCA := x509.ParseCertificate(reply.GetCa())
 	if errLeaf != nil || errCA != nil || leaf.CheckSignatureFrom(ca) != nil {
-		e.Say("warning: the certificate does not verify against %s, because no unsealed node signed it%s; "+
-			"the cluster accepts it, but an appliance may not",
-			files.CA, since.ChainedCertificate.OrOlder(since.Status(cmd.Context(), c)))
+		e.Say("warning: the certificate does not verify against %s, because no unsealed node signed it; "+
+			"the cluster accepts it, but an appliance may not", files.CA)
 	}
 	return reply.GetRecord(), nil
 }

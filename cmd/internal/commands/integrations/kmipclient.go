@@ -102,10 +102,8 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 	if err != nil {
 		return err
 	}
-	if err := o.fitTo(e, cluster); err != nil {
-		return err
-	}
-	actions, err := o.actions(cmd.Context(), e, c, name, cluster.GetFeatureLevel())
+	o.fitTo(cluster)
+	actions, err := o.actions(cmd.Context(), e, c, name)
 	if err != nil {
 		return err
 	}

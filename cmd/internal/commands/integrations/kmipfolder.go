@@ -46,7 +46,7 @@ var clientActions = []fsm.Action{
 }
 
 // actions returns what to grant to a client in its folder. A client that was set up not to fetch stays so when it gets another certificate.
-func (o onboarding) actions(ctx context.Context, e *cli.Env, c *client.Client, name string, level uint32) (verbs []string, err error) {
+func (o onboarding) actions(ctx context.Context, e *cli.Env, c *client.Client, name string) (verbs []string, err error) {
 	holds := map[fsm.Action]bool{}
 	for _, action := range clientActions {
 		grants, err := folderGrants(ctx, c, &vaultpb.ListGrantsRequest{Who: name}, action)
@@ -62,7 +62,7 @@ func (o onboarding) actions(ctx context.Context, e *cli.Env, c *client.Client, n
 	noFetch := o.noFetch || !holds[fsm.OpFetch] && (holds[fsm.OpObjectEncrypt] || holds[fsm.OpObjectDecrypt])
 	var added []string
 	for _, action := range clientActions {
-		if action.Deed().Level() <= level && (action != fsm.OpFetch || !noFetch) {
+		if action != fsm.OpFetch || !noFetch {
 			verbs = append(verbs, action.Verb())
 			if !holds[action] {
 				added = append(added, action.Verb())

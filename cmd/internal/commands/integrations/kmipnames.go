@@ -45,7 +45,7 @@ name. Existing duplicates are kept: see conclave kmip list --duplicates.`,
 }
 
 // demandUniqueNames protects the folder of a product that cannot use a name with two objects. It only warns if it fails, because
-// onboarding must go on working below the feature level of this setting.
+// the client already has its certificate and its grant.
 func demandUniqueNames(ctx context.Context, e *cli.Env, c *client.Client, product, folder string) {
 	if product != "pg-tde" && product != "ceph" && product != mariaDB {
 		return

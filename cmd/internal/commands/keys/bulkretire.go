@@ -15,7 +15,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -92,9 +91,6 @@ func (j job) planRetirement(
 ) (retirementPlan, error) {
 	p := retirementPlan{keys: len(j.Keys), outcomes: map[string]string{}, stays: map[*vaultpb.VersionDependants]stay{}}
 	listed, err := c.ListClasses(ctx, &vaultpb.ListClassesRequest{})
-	if err == nil && j.Finished {
-		err = since.IfFinished.CheckLevel(ctx, c, "--finished")
-	}
 	if err != nil {
 		return p, err
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -87,10 +86,8 @@ func (j job) clusterSkips(
 	if keybatch.StopsAll(err) {
 		return nil, err
 	}
-	held := func(s *vaultpb.SkippedVersion) bool { return fsm.FateCause(s.GetCause()) == fsm.BecauseUnfinished }
-	cannotSkip := reply.GetStopped() && !slices.ContainsFunc(reply.GetSkipped(), held) // below fsm.KeptLevel
 	// The job's own check then applies to every version, and the sign-off reports a refusal.
-	if err != nil || cannotSkip {
+	if err != nil {
 		return nil, nil
 	}
 	return reply, nil
@@ -142,7 +139,7 @@ func (j job) signOffKey(ctx context.Context, c *client.Client, k chosenKey, dry 
 		if out.reply.GetStopped() { // that version blocks all later ones
 			first = skipped[len(skipped)-1]
 		}
-		clauses = append(clauses, advice.AfterSkip(k.Name, first, out.reply.GetStopped()))
+		clauses = append(clauses, advice.AfterSkip(k.Name, first))
 	}
 	if stopped != "" && !out.reply.GetStopped() {
 		clauses = append(clauses, stopped)
@@ -153,9 +150,6 @@ func (j job) signOffKey(ctx context.Context, c *client.Client, k chosenKey, dry 
 
 // planSignOffs tries each key, and names the callers for whom the job speaks.
 func (j job) planSignOffs(ctx context.Context, b *batch, c *client.Client, plan []keyResult) error {
-	if err := since.SignOff.CheckLevel(ctx, c, "a sign-off"); err != nil {
-		return err
-	}
 	results := make([]keySignOffResult, len(plan))
 	err := b.Each(ctx, len(plan), func(i int) (err error) {
 		if plan[i].Result == resultWouldSkip {

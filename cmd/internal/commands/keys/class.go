@@ -103,7 +103,7 @@ func classCreate(e *cli.Env) *cobra.Command {
 		sayAll(e, advice.ShortLifetimes(class))
 		reply, err := c.CreateClass(cmd.Context(), &vaultpb.CreateClassRequest{RequestId: e.Flags.RequestID, Class: class})
 		e.WarnOfBoundary(cmd.Context(), c, reply.GetClass().GetName())
-		return e.Show(reply, cmp.Or(err, advice.CheckProtection(class, reply.GetClass())))
+		return e.Show(reply, err)
 	})
 	c.ValidArgsFunction = cobra.NoFileCompletions // the name is new
 	c.Flags().StringVar(&from, "from", fsm.ClassStandard, "class to copy; other flags override its settings")
@@ -169,7 +169,7 @@ func classUpdate(e *cli.Env) *cobra.Command {
 			impact.SayReopeningInClass(cmd.Context(), e, c, name, would.GetLowered())
 		}
 		e.WarnOfBoundary(cmd.Context(), c, reply.GetClass().GetName())
-		return e.Show(reply, cmp.Or(err, advice.CheckProtection(class, reply.GetClass())))
+		return e.Show(reply, err)
 	})
 	flags.add(c)
 	c.Flags().StringVar(&reason, "reason", "", "reason to record in the log; required to relax periods, rotation or usage limits")

@@ -155,7 +155,6 @@ func byKey(items []*vaultpb.VersionDependants) iter.Seq2[string, []*vaultpb.Vers
 	}
 }
 
-// showFates prints nothing for a node before release 1.0, which reports no fates.
 func showFates(e *cli.Env, fates []string) error {
 	if len(fates) == 0 {
 		return nil

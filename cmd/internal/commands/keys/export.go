@@ -6,7 +6,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,7 +19,6 @@ import (
 	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -207,24 +205,7 @@ func (x *export) forCloud(cmd *cobra.Command, c *client.Client, form hsm.Form) e
 	if err != nil {
 		return ifUnsupported(adviseVersion(err, key.GetKey(), req.GetVersion()), plan.Alternative())
 	}
-	if err := x.deliverForCloud(plan, files, reply); err != nil {
-		return err
-	}
-	if len(reply.GetWarnings()) == 0 && hsm.MayBePadded(hsm.Algorithm(reply.GetAlgorithm())) {
-		if mayPad(since.Status(cmd.Context(), c), reply) {
-			e.Say("warning: node %s does not remove SoftHSM's padding: if SoftHSM has ever wrapped the key, a strict DER "+
-				"parser may refuse it; upgrade the nodes, and export again", reply.GetNode())
-		}
-	}
-	return nil
-}
-
-// mayPad judges the exporter by the cluster's status, because an older node neither removes the padding nor warns of it.
-func mayPad(status *vaultpb.StatusReply, reply *vaultpb.ExportKeyReply) bool {
-	return slices.ContainsFunc(status.GetNodes(), func(n *vaultpb.NodeStatus) bool {
-		older := n.GetVersion() != "" && !since.ExportWarnings.KnownTo(n)
-		return n.GetId() == reply.GetNode() && (older || hsm.PadsExports(n.GetHsm(), hsm.Algorithm(reply.GetAlgorithm())))
-	})
+	return x.deliverForCloud(plan, files, reply)
 }
 
 // files names the files of the import command, and checks those that are to be written.
@@ -271,9 +252,6 @@ func (x *export) deliverForCloud(plan cloudimport.Plan, files cloudimport.Files,
 			return err
 		}
 		result = result.With("import_token", files.Token)
-	}
-	if reply.GetCloud() == "" {
-		e.Say("warning: only the wrapping key's fingerprint is recorded: %s", since.ExportDestination.Lacking("recording the destination"))
 	}
 	e.Warn(append(plan.Warnings(), reply.GetWarnings()...))
 	if err := written(e, result, int64(len(file)), files.Wrapped); err != nil || e.Structured() {

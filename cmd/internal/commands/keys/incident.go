@@ -155,9 +155,6 @@ func (in *response) run(ctx context.Context, name string, back impact.Trial) err
 	warnOfCopies(in.env, in.key, revoke)
 	warnOfFunds(in.env, advice.StrandsFunds(in.key, 0))
 	err = in.step(ctx, incident.Record(in.key, in.refuse), advice.Lasting(revoke), in.change(ctx, revoke))
-	if err == nil && in.reason != "" {
-		err = checkRefusal(revoke, in.key)
-	}
 	if rotate := incident.Rotate(in.key); err == nil && rotate != nil {
 		what := "A new version of " + name + " will become primary for everyone who can use the key: deny the attacker access first."
 		err = in.step(ctx, rotate, what, func() (*vaultpb.KeyReply, error) {

@@ -3,12 +3,10 @@ package keys
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
@@ -156,7 +154,7 @@ func keyList(e *cli.Env) *cobra.Command {
 			if err := fsm.CheckKindNames(query.GetKinds()...); err != nil {
 				return cli.BadArgument(err.Error(), "")
 			}
-			return cli.PrintList(cmd, e, &pages, withKinds(c), query, keyTable)
+			return cli.PrintList(cmd, e, &pages, c.ListKeys, query, keyTable)
 		}),
 	}
 	cli.ListFilter(e, c, query)
@@ -167,20 +165,6 @@ func keyList(e *cli.Env) *cobra.Command {
 		"only keys due for rotation, activation, expiry or destruction within this time, for example 30d")
 	pages.Flags(c)
 	return c
-}
-
-// withKinds lists keys, and does for a node of release 0.3 or earlier what later ones do: it names each key's kind, and filters by it.
-func withKinds(c *client.Client) func(context.Context, *vaultpb.ListKeysRequest, ...grpc.CallOption) (*vaultpb.ListKeysReply, error) {
-	return func(ctx context.Context, q *vaultpb.ListKeysRequest, options ...grpc.CallOption) (*vaultpb.ListKeysReply, error) {
-		page, err := c.ListKeys(ctx, q, options...)
-		if err == nil {
-			page.Items = slices.DeleteFunc(page.GetItems(), func(k *vaultpb.Key) bool {
-				k.Kind = advice.KindName(k)
-				return len(q.GetKinds()) > 0 && !slices.Contains(q.GetKinds(), k.GetKind())
-			})
-		}
-		return page, err
-	}
 }
 
 func keyHistory(e *cli.Env) *cobra.Command {

@@ -2,8 +2,6 @@ package keys
 
 import (
 	"context"
-	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -16,7 +14,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -110,11 +107,6 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 			}
 		}
 		reply, err := c.ChangeKey(cmd.Context(), req)
-		if err == nil {
-			err = checkRefusal(req, reply.GetKey())
-		} else if ch.action == vaultpb.KeyAction_KEY_ACTION_REOPEN {
-			err = since.Reopen.Explain(cmd.Context(), c, "reopening a version", err)
-		}
 		if advice.Urgent(req) && reply != nil {
 			warnOfCopies(e, reply.GetKey(), req)
 			defer warnAfterwards(cmd.Context(), e, c, &vaultpb.ListDependantsRequest{Name: name, Version: req.GetVersion()})
@@ -156,7 +148,6 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 		c.Flags().Var(cli.Instant{Into: &occurred}, "occurred", "for a compromise, its estimated `time` in RFC 3339 (default: now)")
 		refuseSignaturesFlag(c, &req.RefuseSignatures)
 	case vaultpb.KeyAction_KEY_ACTION_COMPROMISE:
-		c.Hidden = true // the former name
 		c.Flags().Var(cli.Instant{Into: &occurred}, "occurred", "estimated `time` of the compromise, in RFC 3339 (default: now)")
 		refuseSignaturesFlag(c, &req.RefuseSignatures)
 	case vaultpb.KeyAction_KEY_ACTION_DESTROY:
@@ -218,18 +209,6 @@ func warnOfTwins(e *cli.Env, reply *vaultpb.KeyReply) {
 func refuseSignaturesFlag(c *cobra.Command, refuse *bool) {
 	c.Flags().BoolVar(refuse, "refuse-signatures", false,
 		"make every verification with the compromised versions fail permanently, also of genuine signatures and MACs")
-}
-
-// checkRefusal notices an older node, which ignores the request to refuse signatures.
-func checkRefusal(req *vaultpb.ChangeKeyRequest, after *vaultpb.Key) error {
-	refused := func(v *vaultpb.KeyVersion) bool {
-		return v.GetSignaturesRefused() || fsm.StateNamed(v.GetState()).Destroyed()
-	}
-	if !req.GetRefuseSignatures() || slices.ContainsFunc(after.GetVersions(), refused) {
-		return nil
-	}
-	return fmt.Errorf("the compromise is recorded, but its signatures still verify with a warning: %w",
-		since.RefuseSignatures.NeedsLevel("refusing them", nil))
 }
 
 // warnOfSwitch follows a command that may have changed the version with which a CA issues. The key may be nil.

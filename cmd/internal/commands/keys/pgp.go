@@ -177,7 +177,7 @@ type pgpVersion struct {
 }
 
 // request asks for the signature of a digest. userID is empty unless the digest is that of the version's self-signature.
-// An active version signs that digest like any other, which also works with older nodes.
+// An active version signs that digest like any other.
 func (v pgpVersion) request(digest []byte, userID string) *vaultpb.SignRequest {
 	if userID != "" && v.state == client.KeyPreActive {
 		message := pgpcert.Message(v.key.Public, v.key.Created, userID)

@@ -23,7 +23,6 @@ import (
 	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/since"
 )
 
 // maxKeyring bounds the earlier keyring, in bytes. The certificate of one version has less than 3 KiB.
@@ -60,8 +59,7 @@ func pgpKeyring(e *cli.Env) *cobra.Command {
 				continue
 			}
 			if v.state == client.KeyPreActive && kind.Of(err) == kind.KeyState { // the node's hint would have it activated early
-				why := fmt.Sprintf("version %d cannot be published before it signs: its primary version cannot sign%s",
-					n, since.SelfSignature.OrOlder(since.Status(cmd.Context(), c)))
+				why := fmt.Sprintf("version %d cannot be published before it signs: its primary version cannot sign", n)
 				return kind.New(kind.KeyState, why, map[string]string{kind.MetaTry: "conclave status"})
 			}
 			if err != nil {

@@ -122,11 +122,8 @@ func (p retirementPlan) warnOfRemainders(e *cli.Env, j job) {
 	}
 	heading := "skipping " + plain.Count(len(skipped), "idle version") + " that these callers may still need"
 	impact.WarnOfCallers(e, heading, skipped, advice.Unmoved)
-	next := "have them rewrap their data, or sign with the new version"
-	if skipped[0].GetRemainder() == nil {
-		next = "upgrade the nodes, and run this command again"
-	}
-	e.Say("%s; if the callers confirm that they need nothing, use conclave key sign-off, or add --include-unfinished", next)
+	e.Say("have them rewrap their data, or sign with the new version; if the callers confirm that they need nothing, " +
+		"use conclave key sign-off, or add --include-unfinished")
 }
 
 func versionsWhere(all []*vaultpb.VersionDependants, is func(*vaultpb.VersionDependants) bool) []*vaultpb.VersionDependants {

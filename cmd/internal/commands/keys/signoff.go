@@ -15,7 +15,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/since"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -34,7 +33,7 @@ func keySignOff(e *cli.Env) *cobra.Command {
 			for _, held := range advice.HeldDestructions(reply.GetKey()) {
 				e.Say("%s", held)
 			}
-			return e.Show(reply, since.SignOff.Explain(cmd.Context(), c, "a sign-off", err))
+			return e.Show(reply, err)
 		}
 		if req.GetBelow() == 0 && req.GetVersion() == 0 {
 			return cli.BadArgument("--below must name the version that was primary when the re-encryption began",
@@ -49,8 +48,7 @@ func keySignOff(e *cli.Env) *cobra.Command {
 		"You speak for every caller of those versions. Sign off only after every store has been re-encrypted, and every " +
 		"earlier backup has expired. A later use of a version withdraws its sign-off.\n\n" +
 		"--below needs the right sign-off, or the right and approvals to destroy the key. It skips and names the " +
-		"versions that were seen to be needed, and still exits with 0. At a lower feature level it can cover such a " +
-		"version (conclave help upgrade).\n\n" +
+		"versions that were seen to be needed, and still exits with 0.\n\n" +
 		"--version signs off one version, even if it is kept. It needs the right and approvals to destroy the key."
 	c.Example = "  conclave key sign-off orders --below 3 --reason re-encrypted\n" +
 		"  conclave key sign-off orders --version 1 --reason \"the archive is deleted\"\n" +
@@ -73,11 +71,8 @@ func signOff(ctx context.Context, e *cli.Env, c *client.Client, req *vaultpb.Sig
 	before, _ := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: req.GetName()})
 	reply, err := c.SignOff(ctx, req)
 	warnOfObjections(e, req, before.GetKey(), reply)
-	switch {
-	case err != nil && req.GetVersion() != 0:
-		return since.SignOffVersion.Explain(ctx, c, "a sign-off with --version", err)
-	case err != nil:
-		return since.SignOff.Explain(ctx, c, "a sign-off", err)
+	if err != nil {
+		return err
 	}
 	if others := otherCallers(reply); len(others) > 0 {
 		e.Say("warning: the sign-off also speaks for these callers: %s", strings.Join(others, ", "))
@@ -116,11 +111,10 @@ func showSignOff(e *cli.Env, req *vaultpb.SignOffRequest, reply *vaultpb.SignOff
 	skipped := []any{} // any: as cli.Object holds lists
 	for _, s := range reply.GetSkipped() {
 		what := "is skipped"
-		stopped := advice.StoppedAt(reply, s)
-		if stopped {
+		if advice.StoppedAt(reply, s) {
 			what = "and all later ones are left out"
 		}
-		next := advice.AfterSkip(req.GetName(), s, stopped)
+		next := advice.AfterSkip(req.GetName(), s)
 		e.Say("warning: version %d %s, because %s (%s); %s", s.GetVersion(), what, advice.KeepCause(s.GetCause()),
 			plain.Date(s.GetAt().AsTime()), next)
 		skipped = append(skipped, cli.Message(s.ProtoReflect()).With("next_step", next))

@@ -16,7 +16,6 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/advice"
-	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -91,8 +90,6 @@ type review struct {
 	needing map[string][]string
 	lines   map[string][]right // the results of rightsOn
 	cached  int                // holders and lines
-
-	lacked []*fsm.Deed // the actions that a node's release does not have
 }
 
 func accessCommand(env *cli.Env) *cobra.Command {
@@ -277,9 +274,6 @@ func (r *review) holders(ctx context.Context, d *fsm.Deed, k *vaultpb.Key, rules
 		return holders, nil
 	}
 	reply, err := r.client.WhoCan(ctx, &vaultpb.WhoCanRequest{Action: string(d.Action), Path: k.GetName()})
-	for _, h := range reply.GetItems() {
-		completeOlderHolder(h)
-	}
 	if err == nil && r.allGrants {
 		r.makeRoom(len(reply.GetItems()))
 		r.holding[same] = reply.GetItems()
@@ -291,13 +285,8 @@ func (r *review) holders(ctx context.Context, d *fsm.Deed, k *vaultpb.Key, rules
 func (r *review) ask(ctx context.Context, k *vaultpb.Key, deeds []*fsm.Deed) (all []right, _ error) {
 	lines, rules := map[[6]string]int{}, r.grantsOn(k.GetName(), k.GetClass())
 	for _, d := range deeds {
-		if slices.Contains(r.lacked, d) {
-			continue
-		}
 		everybody, err := r.holders(ctx, d, k, rules)
-		if r.nodeLacks(d, err) {
-			continue
-		} else if err != nil {
+		if err != nil {
 			return nil, err
 		}
 		holders := slices.DeleteFunc(slices.Clone(everybody), func(h *vaultpb.Holder) bool { return !r.concerns(h) })
@@ -305,9 +294,7 @@ func (r *review) ask(ctx context.Context, k *vaultpb.Key, deeds []*fsm.Deed) (al
 			continue
 		}
 		needs, err := r.needs(ctx, d, k, everybody)
-		if r.nodeLacks(d, err) {
-			continue
-		} else if err != nil {
+		if err != nil {
 			return nil, err
 		}
 		kind := "manage"
@@ -332,19 +319,6 @@ func (r *review) ask(ctx context.Context, k *vaultpb.Key, deeds []*fsm.Deed) (al
 	}
 	slices.SortStableFunc(all, func(a, b right) int { return cmp.Compare(a.Who, b.Who) })
 	return all, nil
-}
-
-// nodeLacks reports whether an error means that the node's release does not have an action, and remembers that. Every
-// node knows the actions of the cluster's feature level, and no grant can name a later one.
-func (r *review) nodeLacks(d *fsm.Deed, err error) bool {
-	if kind.Of(err) != kind.InvalidArgument || d.Level() <= r.level {
-		return false
-	}
-	r.lacked = append(r.lacked, d)
-	if len(r.actions) > 0 { // or an empty report would say that nobody may
-		r.missed("who may do %s: the node's release does not have that action", d.Action)
-	}
-	return true
 }
 
 // concerns reports whether a holder is who is asked about. Somebody of another authority may be in each of its groups.
@@ -380,7 +354,7 @@ func (r *review) needs(ctx context.Context, d *fsm.Deed, k *vaultpb.Key, holders
 func (r *review) appendLines(all []right, k *vaultpb.Key, rights []right) []right {
 	uses := r.uses[k.GetName()]
 	for _, line := range rights {
-		line.Key, line.State, line.KeyKind, line.Used = k.GetName(), k.GetState(), advice.KindName(k), "unknown"
+		line.Key, line.State, line.KeyKind, line.Used = k.GetName(), k.GetState(), k.GetKind(), "unknown"
 		group, secret := fsm.Who(line.Who).IsGroup(), line.Kind == "use"
 		if group && line.May != "no" {
 			r.missed("the people in %s: only their authority knows them", line.Who)
@@ -412,7 +386,7 @@ func (r *review) tangRights(k *vaultpb.Key) (all []right) {
 	for _, network := range k.GetTangNetworks() {
 		all = append(all, right{
 			Who: "anyone in " + network, Key: k.GetName(), State: k.GetState(), Kind: "use", Actions: []string{op.Verb()},
-			May: "yes", Through: "Tang", Rules: []string{}, Needs: []string{"unknown"}, Used: "unknown", KeyKind: advice.KindName(k),
+			May: "yes", Through: "Tang", Rules: []string{}, Needs: []string{"unknown"}, Used: "unknown", KeyKind: k.GetKind(),
 		})
 	}
 	return all

@@ -1,7 +1,6 @@
 package report_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -9,10 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
@@ -106,28 +102,9 @@ func TestAGrantIsUnusedOnlyIfThatIsKnown(t *testing.T) {
 	if code != 0 || strings.Contains(stdout, "carl") || !strings.Contains(stderr, "carl") {
 		t.Errorf("exit code %d\n%s\n%s", code, stdout, stderr)
 	}
-	w.answerAsRelease05()
-	w.wantGrants("carl unknown", "dora unknown")
 }
 
-// answerAsRelease05 removes the fields that release 0.5 does not send.
-func (w *world) answerAsRelease05() {
-	w.Server("n1").Intercept(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-		reply, err := handle(ctx, req)
-		switch r := reply.(type) {
-		case *vaultpb.ReplayUsesReply:
-			reply = &vaultpb.ReplayUsesReply{Items: r.GetItems(), UsedGrants: r.GetUsedGrants(), Unanswered: r.GetUnanswered()}
-		case *vaultpb.WhoCanReply:
-			for _, h := range r.GetItems() {
-				h.Rules = nil
-				h.Group = ""
-			}
-		}
-		return reply, err
-	})
-}
-
-func TestAnOlderNodeGivesTheSameRulesAndGaps(t *testing.T) {
+func TestAGroupsMembersHaveTheirRulesAndGaps(t *testing.T) {
 	w := newWorld(t, "bob carl", "n1", "n2")
 	w.do("", `key create pay/a --algorithm ed25519
 		group add team bob carl
@@ -136,10 +113,7 @@ func TestAnOlderNodeGivesTheSameRulesAndGaps(t *testing.T) {
 		deny carl sign pay --factor`)
 	w.Down("n2")
 	defer w.Up("n2")
-	for range 2 {
-		w.lines(w.report("audrey", "access --who @team --action sign"),
-			func(r row) string { return fmt.Sprintf("%s %d %s", r.Who, len(r.Rules), r.Used) },
-			"bob 2 unknown", "carl 2 unknown")
-		w.answerAsRelease05()
-	}
+	w.lines(w.report("audrey", "access --who @team --action sign"),
+		func(r row) string { return fmt.Sprintf("%s %d %s", r.Who, len(r.Rules), r.Used) },
+		"bob 2 unknown", "carl 2 unknown")
 }

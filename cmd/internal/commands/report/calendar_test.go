@@ -268,7 +268,8 @@ func TestCalendarErrors(t *testing.T) {
 	w.Server("n1").Intercept(func(context.Context, any, *grpc.UnaryServerInfo, grpc.UnaryHandler) (any, error) {
 		return nil, status.Error(codes.Unimplemented, "unknown method")
 	})
-	if out, stderr, code := w.try("", "report calendar"); out != "" || code == 0 || !strings.Contains(stderr, "release 0.5") {
+	out, stderr, code := w.try("", "report calendar")
+	if out != "" || code == 0 || !strings.Contains(stderr, "upgrade nodes before clients") {
 		t.Errorf("an older node: exit code %d: %s%s", code, out, stderr)
 	}
 }

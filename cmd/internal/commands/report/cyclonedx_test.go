@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -214,9 +215,12 @@ func TestKeysWhoseProtectionWasClassicalAreMarked(t *testing.T) {
 
 func TestAClassicalMasterExposesEveryKey(t *testing.T) {
 	w := worldOf(t, "", transporttest.Serve(t, vaulttest.StartAtLevel(t, fsm.PostQuantumLevel-1, "n1")))
+	for level := uint32(fsm.PostQuantumLevel); level <= fsm.FeatureLevel; level++ {
+		w.do("", fmt.Sprint("level raise ", level))
+	}
 	w.do("", "key create data --algorithm aes-256-gcm\nkey create sign --algorithm ed25519")
 	w.marks(w.bom("", ""), map[string]string{"master key@1": "true master", "data@1": "true master", "sign@1": "true algorithm master"})
-	const hint = "not post-quantum; after conclave level raise, run: conclave ceremony rotate-master"
+	const hint = "not post-quantum; run: conclave ceremony rotate-master"
 	for _, command := range []string{"status", "report inventory", "report inventory --cyclonedx", "report inventory -o json"} {
 		if out, errs, code := w.try("", command); code != 0 || !strings.Contains(out+errs, hint) {
 			t.Errorf("%s: exit code %d: %s%s", command, code, out, errs)

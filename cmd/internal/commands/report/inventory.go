@@ -195,7 +195,7 @@ func (s *survey) item(k *vaultpb.Key, table *Strengths) item {
 		Links: []string{}, Users: labelled(k), Grants: []string{}, Tokens: append([]string{}, s.tokens[name]...), OwnUse: ownUse(fsm.KeyName(name)),
 		Held: k.GetHeld(), LimitHeld: k.GetBudget().GetHeld(),
 	}
-	it.HandedOut, it.Kind = advice.KindOf(k).HasFetchableSecret(), advice.KindName(k)
+	it.HandedOut, it.Kind = advice.KindOf(k).HasFetchableSecret(), k.GetKind()
 	for _, v := range k.GetVersions() {
 		one := version{
 			v.GetVersion(), v.GetState(), timeOf(v.GetCreatedAt()), maker(k, v), timeOf(v.GetLastUsedAt()), timeOf(v.GetExportedAt()),

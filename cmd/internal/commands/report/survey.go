@@ -48,7 +48,6 @@ type survey struct {
 	allUses   bool                            // no gap may hide uses of every private or secret key
 	gapKeys   map[string]bool                 // the keys that have a gap of their own
 	master    master
-	level     uint32 // the cluster's feature level
 	basis
 }
 
@@ -169,7 +168,6 @@ func (s *survey) readCaller(ctx context.Context) error {
 	}
 	s.Cluster, s.Caller, s.FromIndex, s.allGrants = status.GetCluster(), keys.GetWho(), keys.GetIndex(), grants.GetAllowed()
 	s.master = masterOf(status)
-	s.level = max(status.GetFeatureLevel(), 1)
 	if !keys.GetAllowed() {
 		s.missed("keys that %s may not read, if there are any; conclave why key.get '*' says what is in the way", s.Caller)
 	}

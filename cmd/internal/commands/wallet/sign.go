@@ -111,7 +111,7 @@ func signCommand(e *cli.Env) *cobra.Command {
 			req.Reason = reason
 			reply, err := c.SignTransaction(cmd.Context(), req)
 			if err != nil {
-				return withRebuildAdvice(err)
+				return err
 			}
 			defer warn(e, reply.GetWarnings())
 			if at := reply.GetExpiresAt(); at != nil && !e.Structured() {
@@ -139,18 +139,6 @@ build the transaction again after any wait, and keep its withdrawal id. Without 
 	c.Flags().StringVar(&reason, "reason", "", "reason to show to approvers, if the transfer needs them")
 	c.Flags().StringVar(&out, "out", "", "output `file`, in which a PSBT is binary")
 	return c
-}
-
-// withRebuildAdvice makes up for a node before release 0.5, which does not say whether a transaction outlasts the wait for approvers.
-func withRebuildAdvice(err error) error {
-	refusal := client.WalletRefusalOf(err)
-	if refusal.Request == "" || refusal.Class != "" {
-		return err
-	}
-	meta := kind.Metadata(err)
-	meta[kind.MetaTry] = "ask an approver to run: " + suggest.Command("conclave request approve %s", refusal.Request) +
-		"; then repeat your command, but on Tron and Solana, first rebuild the transaction with a fresh block"
-	return kind.New(kind.Of(err), err.Error(), meta)
 }
 
 func showSigned(e *cli.Env, reply *vaultpb.SignTransactionReply, out string) error {
