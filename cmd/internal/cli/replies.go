@@ -39,13 +39,11 @@ var effectTable = Layout{Brief: ColumnsOf("key", "version", "control", "why"), W
 // digestShown is how much of a state digest a table shows: enough to see that two differ.
 const digestShown = 12
 
-var releaseColumn = Column{"RELEASE", func(o Object) any { return advice.Release(TextOf(o.Get("version"))) }} // any: as in Column
-
 var statusTable = Layout{
 	Brief: []Column{As("node", "id"), As("address", "addr"), At("datacenter"), At("role"), At("standing"), At("applied"), protectionColumn},
 	Wide: append(ColumnsOf("id", "addr", "datacenter", "role", "voter", "standing", "sealed", "lease", "applied"),
 		Column{"DIGEST", func(o Object) any { digest := TextOf(o.Get("digest")); return digest[:min(len(digest), digestShown)] }},
-		As("at", "digest_index"), releaseColumn, At("seal"), protectionColumn, At("hsm"), At("hsm_library"), At("error")),
+		As("at", "digest_index"), As("release", "version"), At("seal"), protectionColumn, At("hsm"), At("hsm_library"), At("error")),
 }
 
 // KeyState is why a key cannot be used, if it cannot, and which of its other versions others may know, or are to be destroyed.

@@ -29,13 +29,9 @@ func levelShow(e *cli.Env) *cobra.Command {
 			}
 			nodes := []any{}
 			for _, n := range reply.GetNodes() {
-				version := n.GetVersion()
-				if !e.Structured() {
-					version = advice.Release(version)
-				}
 				nodes = append(nodes, cli.Object{
 					{Name: "id", Value: n.GetId()}, {Name: "understands", Value: n.GetUnderstands()},
-					{Name: "version", Value: version}, {Name: "error", Value: n.GetError()},
+					{Name: "version", Value: n.GetVersion()}, {Name: "error", Value: n.GetError()},
 				})
 			}
 			return e.Print(cli.Object{{Name: "feature_level", Value: reply.GetFeatureLevel()}, {Name: "nodes", Value: nodes}})
