@@ -133,10 +133,6 @@ func (c Control) IsPeriod() bool { return c.period != nil }
 // Level returns the feature level that introduced the control. The level is read from the tag of the control's field in Class.
 func (c Control) Level() uint32 { return max(fieldLevel(c.field()), oldestLevel) }
 
-// IsNewerThanOldestLevel reports whether the control was introduced after the oldest feature level. If so, some releases do not know the
-// control.
-func (c Control) IsNewerThanOldestLevel() bool { return c.Level() > oldestLevel }
-
 // field returns the field of Class that stores the control, or the zero value for an unknown control.
 func (c Control) field() reflect.StructField {
 	want := strings.ReplaceAll(c.Name, "_", "")

@@ -8,22 +8,6 @@ import (
 	"strings"
 )
 
-// Difference lists what an open request for approval would change in a wallet's rules. It returns nil if the request is closed or is not
-// for a change of rules. The text is only shown to people and is not part of the state, so it does not depend on the feature level. The
-// same is true of Words.
-func (ws Wallets) Difference(r *ChangeRequest) []string {
-	command, _ := DecodeCommand(r.Command) // this cannot fail, because the state machine encoded the command
-	set, sets := command.(SetWalletRules)
-	switch w := ws.Of(set.Name); {
-	case !sets || w == nil || r.Ended != "":
-		return nil
-	case w.Revision > r.Index:
-		return []string{"the wallet's rules were replaced after this request was opened, so it cannot be executed"}
-	default:
-		return set.Rules.Difference(&w.Rules, w.Account.Chain)
-	}
-}
-
 // WhyOutdated returns the reason why an open request for approval of a wallet's command can no longer be executed, or "" if no reason is
 // known. An outdated request stays open until someone tries to execute it or it expires. The reason tells people not to spend approvals on
 // it in the meantime.

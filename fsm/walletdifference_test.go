@@ -105,21 +105,6 @@ on chain 1, ETH to SHOP falls under the limit {asset: "ETH", to: ["any"], per_tr
 	}
 }
 
-func TestARequestHasItsDifferenceWhileTheRulesStand(t *testing.T) {
-	x := newExchange(t, hotRules())
-	id := x.asks(setRules(changed(hotRules(), func(r *fsm.WalletRules) { r.Period, r.Rescue = time.Hour, mallory })))
-	difference := func() string {
-		return strings.Join(x.m.State().Wallets().Difference(x.m.State().Approvals().Request(id)), "\n")
-	}
-	if got := difference(); !strings.Contains(got, haven) || !strings.Contains(got, mallory) {
-		t.Errorf("the new rescue address is hidden: %s", got)
-	}
-	x.must(setRules(withLimit(func(l *fsm.Limit) { l.PerPeriod = "1" })))
-	if got := difference(); !strings.Contains(got, "cannot be executed") {
-		t.Errorf("after a tightening: %s", got)
-	}
-}
-
 func TestOtherRulesOutdateARequest(t *testing.T) {
 	x := newExchange(t, withLimit(func(l *fsm.Limit) { l.ApprovalAfter = "0" }))
 	transfer, rules := x.expect(ether(0, "1", shop), fsm.CodeNeedsApproval, "").Request, x.asks(setRules(hotRules()))
