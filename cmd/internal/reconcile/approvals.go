@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -80,7 +79,7 @@ func (p *Plan) grantMayNeedApproval() bool {
 
 // destroyNeedsApproval reports whether a change that leads to destructions in some classes will wait for approval. The file's own
 // rules count, because they are applied first.
-func (p *Plan) destroyNeedsApproval(ctx context.Context, classes ...string) bool {
+func (p *Plan) destroyNeedsApproval(classes ...string) bool {
 	rules, _ := p.has.approvals() // the change itself says what a caller could not read
 	rules = slices.Concat(rules, p.want.approvals)
 	for _, name := range classes {
@@ -89,5 +88,5 @@ func (p *Plan) destroyNeedsApproval(ctx context.Context, classes ...string) bool
 	guards := func(a *vaultpb.Approval) bool {
 		return a.GetOperation() == fsm.ActionDestroy.Deed().Approval && a.GetQuorum() > 0
 	}
-	return slices.ContainsFunc(rules, guards) && advice.KeepsVersions(ctx, p.client)
+	return slices.ContainsFunc(rules, guards)
 }

@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,10 +36,10 @@ func (p *Plan) planClasses(ctx context.Context) error {
 		switch {
 		case have == nil:
 			c := p.add(ofClass, want.GetName(), create, neutral, func(ctx context.Context) error {
-				reply, err := p.client.CreateClass(ctx, &vaultpb.CreateClassRequest{Class: want})
-				return cmp.Or(err, advice.CheckProtection(want, reply.GetClass()))
+				_, err := p.client.CreateClass(ctx, &vaultpb.CreateClassRequest{Class: want})
+				return err
 			}).compare(classForm, have, want).need(needs...).provide(subject(ofClass, want.GetName()))
-			if want.GetAutoDestroy().AsDuration() != 0 && p.destroyNeedsApproval(ctx, want.GetName()) {
+			if want.GetAutoDestroy().AsDuration() != 0 && p.destroyNeedsApproval(want.GetName()) {
 				c.note("approval", "the class destroys versions, so creating it needs the approvals to destroy")
 			}
 		case have.GetBuiltIn():
@@ -90,7 +89,7 @@ func (p *Plan) updateClass(ctx context.Context, have, want *vaultpb.Class, needs
 			if err == nil {
 				revision = reply.GetClass().GetRevision()
 			}
-			return cmp.Or(err, advice.CheckProtection(to, reply.GetClass()))
+			return err
 		})
 		c := p.add(ofClass, name, update, effectOf(len(fsm.Lowered(was, is)) > 0, len(lower) > 0), write).
 			compare(classForm, from, to).need(needs...).provide(subject(ofClass, name))

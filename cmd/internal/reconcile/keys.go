@@ -288,7 +288,7 @@ func (p *Plan) planMove(ctx context.Context, s *step) (err error) {
 	s.widening("denies", "leave", leaves)
 	s.widening("grants", "come under", gains)
 	signsOff := func(g *vaultpb.Grant) bool { return advice.GivesSignOff(g, to) }
-	if slices.ContainsFunc(grants[fsm.ScopeOfClass(to)], signsOff) && p.destroyNeedsApproval(ctx, from, to) {
+	if slices.ContainsFunc(grants[fsm.ScopeOfClass(to)], signsOff) && p.destroyNeedsApproval(from, to) {
 		s.Changes = append(s.Changes, Difference{
 			Field: "approval", Change: "it comes under a grant of sign-off, which needs the approvals to destroy it",
 		})
