@@ -129,19 +129,16 @@ func checkPublishFirst(wait *durationpb.Duration) error {
 	return nil
 }
 
-// inheritLevel is the first feature level at which every node knows the request fields inherit and publish_before.
-const inheritLevel = 6
-
 // checkLevel refuses a cluster that may have a node which ignores those fields. Such a node would sign a CA without the limits of its
 // present certificate, or switch to a new version at once, and it does not refuse calls by itself.
 func checkLevel(ctx context.Context, c *client.Client) error {
 	status, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
-	if err != nil || status.GetFeatureLevel() >= inheritLevel {
+	if err != nil || status.GetFeatureLevel() >= fsm.ServingLevel {
 		return err
 	}
 	why := fmt.Sprintf("the cluster is at feature level %d, and this command needs level %d; nothing was changed",
-		status.GetFeatureLevel(), inheritLevel)
-	try := fmt.Sprintf("upgrade every node (conclave help upgrade), then run: conclave level raise %d", inheritLevel)
+		status.GetFeatureLevel(), fsm.ServingLevel)
+	try := fmt.Sprintf("upgrade every node (conclave help upgrade), then run: conclave level raise %d", fsm.ServingLevel)
 	return kind.New(kind.Unsupported, why, map[string]string{kind.MetaTry: try})
 }
 

@@ -252,7 +252,7 @@ func versions(s *vaultpb.StatusReply) Result {
 	var all, nodes []string
 	for _, n := range s.GetNodes() {
 		if v := n.GetVersion(); v != "" {
-			nodes = append(nodes, n.GetId()+" "+advice.Release(v))
+			nodes = append(nodes, n.GetId()+" "+v)
 			if !slices.Contains(all, v) {
 				all = append(all, v)
 			}
@@ -263,9 +263,9 @@ func versions(s *vaultpb.StatusReply) Result {
 		return absent(name, "no node reports its version")
 	case 1:
 		if len(nodes) < len(s.GetNodes()) {
-			return absent(name, "%d of %d nodes run %s, and the others do not answer", len(nodes), len(s.GetNodes()), advice.Release(all[0]))
+			return absent(name, "%d of %d nodes run %s, and the others do not answer", len(nodes), len(s.GetNodes()), all[0])
 		}
-		return good(name, "all of %d nodes run %s", len(nodes), advice.Release(all[0]))
+		return good(name, "all of %d nodes run %s", len(nodes), all[0])
 	}
 	return warn(name, strings.Join(nodes, ", "), "finish the upgrade: all nodes should run the same version")
 }
