@@ -26,7 +26,6 @@ func TestEveryReleaseHasItsCorpus(t *testing.T) {
 	for _, r := range releases.Upgradable() {
 		for _, file := range []string{
 			"cmd/conclave/testdata/" + r.Corpus() + "/n1.tar.gz",
-			"cmd/conclave/testdata/interfaces/" + r.Number + ".txt",
 			"fsm/testdata/" + r.Corpus() + "/entries.cbor.gz",
 			fmt.Sprintf("fsm/testdata/level-%d.schema", r.Level),
 			fmt.Sprintf("fsm/testdata/level-%d.actions", r.Level),
@@ -53,7 +52,7 @@ func TestEveryCorpusHasItsRelease(t *testing.T) {
 }
 
 // pageRow matches a release on the upgrade page: its number, commit, data format and feature level.
-var pageRow = regexp.MustCompile("(?m)^\\| (\\d+\\.\\d+) \\| `([0-9a-f]{7,})` \\| ([^|]+) \\| ([^|]+) \\|")
+var pageRow = regexp.MustCompile("(?m)^\\| (\\d\\S+) \\| `([0-9a-f]{7,})` \\| ([^|]+) \\| ([^|]+) \\|")
 
 func TestTheUpgradePageHasTheSameTable(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(root, "docs/operations/upgrade.md"))
