@@ -10,9 +10,9 @@ import (
 
 // These files cannot read VERSION, so they repeat it.
 func TestTheNumberIsTheSameEverywhere(t *testing.T) {
-	parts := regexp.MustCompile(`^(\d+\.\d+)(\.\d+)?(-dev|-rc\.[1-9]\d*)?$`).FindStringSubmatch(String())
+	parts := regexp.MustCompile(`^(\d+\.\d+)(\.\d+)?(-rc\.[1-9]\d*)?(-dev)?$`).FindStringSubmatch(String())
 	if parts == nil {
-		t.Fatalf("%q is not a number like 1.0.0, 1.0.0-rc.1 or 1.1.0-dev", String())
+		t.Fatalf("%q is not a number like 1.0.0, 1.0.0-rc.1, 1.0.0-rc.2-dev or 1.1.0-dev", String())
 	}
 	if parts[2] == "" {
 		parts[2] = ".0"
