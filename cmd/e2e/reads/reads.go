@@ -1,6 +1,5 @@
 // Package reads lists every command and page of the console that only reads from a cluster. BenchmarkReads in
-// cmd/conclave measures them, and a test there keeps the lists complete. Package upgrade runs them against the nodes
-// of earlier releases.
+// cmd/conclave measures them, and a test there keeps the lists complete.
 //
 // A line that begins with a slash is a page. $OUT stands for a new file, $SERIAL for a certificate of pki/root, and
 // $REQUEST for an open request.

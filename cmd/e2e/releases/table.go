@@ -56,7 +56,7 @@ func NewestBelow(level uint32) (newest Release) {
 	return newest
 }
 
-// Upgradable returns the releases whose clusters are upgraded node by node, oldest first. Each of them has a corpus.
+// Upgradable returns the releases whose data this build opens without a migration, oldest first. Each of them has a corpus.
 func Upgradable() []Release {
 	return slices.DeleteFunc(slices.Clone(All), func(r Release) bool { return r.Format == 0 })
 }

@@ -54,7 +54,11 @@ func newCluster(t *testing.T, release releases.Release) *cluster {
 	must(t, err)
 	current, err := harness.Program(t.Context())
 	must(t, err)
-	return &cluster{t: t, dir: dir, release: release, old: shell{conditions, t, released}, new: shell{conditions, t, current}}
+	return &cluster{
+		t: t, dir: dir, release: release,
+		old: shell{Shell: conditions, t: t, program: released, early: release.Level < 3},
+		new: shell{Shell: conditions, t: t, program: current},
+	}
 }
 
 // dev runs `conclave dev` until it is ready, and connects to its nodes.
@@ -85,9 +89,8 @@ func releasedCluster(t *testing.T, release releases.Release, hsm string) *cluste
 		if got := reserve(t, addrs); !slices.Equal(got, addrs) {
 			t.Fatalf("another process took one of the ports %q", addrs)
 		}
-		c.start(n, c.old, "")
 	}
-	c.unseal()
+	c.startAll(c.old)
 	return c
 }
 
@@ -178,10 +181,21 @@ func (c *cluster) serving() {
 	c.everyNode("every node serves", func(n, _ *vaultpb.NodeStatus) bool { return n.GetStanding() == "serving" && n.GetError() == "" })
 }
 
-func (c *cluster) unseal() {
+func (c *cluster) stop(nodes ...*node) {
 	c.t.Helper()
+	for _, n := range nodes {
+		n.server.stop(c.t)
+	}
+}
+
+// startAll starts a cluster whose nodes have all stopped, and has the custodians unseal it.
+func (c *cluster) startAll(s shell) {
+	c.t.Helper()
+	for _, n := range c.nodes {
+		c.start(n, s, "")
+	}
 	c.everyNode("every node answers", func(n, _ *vaultpb.NodeStatus) bool { return n.GetRole() != "unreachable" })
-	c.old.ok("ceremony unseal " + custodians)
+	s.ok("unseal " + custodians)
 	c.serving()
 }
 

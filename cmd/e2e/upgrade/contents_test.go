@@ -17,6 +17,7 @@ import (
 // contents are what the released program stored in a cluster.
 type contents struct {
 	*cluster
+	client  shell // checks them; operators upgrade it after the nodes
 	proofs  map[string]proof
 	request string              // is open, with one of two approvals
 	listed  map[string]document // by command, as the released command line printed them
@@ -27,8 +28,8 @@ type document = map[string]any
 
 // listings show what the load does not change.
 var listings = []string{
-	"key list --prefix kept", "class get guarded", "grants list", "group list", "request list",
-	"pki list", "token list", "ca certificates pki/servers",
+	"key list --prefix kept", "class show guarded", "grant list", "group list", "request list",
+	"client-cert list", "token list", "ca certificates pki/servers",
 }
 
 // states names a key for each state that can be reached without waiting for a day.
@@ -37,7 +38,7 @@ var states = []string{"pre-active", "suspended", "deactivated", "compromised", "
 // fill uses the released program alone. Mandatory are the algorithms that the token must support; the others are skipped if it does not.
 func fill(c *cluster, mandatory []string) *contents {
 	c.t.Helper()
-	s := &contents{cluster: c, proofs: map[string]proof{}, listed: map[string]document{}}
+	s := &contents{cluster: c, client: c.old, proofs: map[string]proof{}, listed: map[string]document{}}
 	c.write("message", string(message))
 	var supported []string
 	for _, algorithm := range algorithms {
@@ -121,7 +122,7 @@ func (s *contents) fillStates() {
 		key limit kept/limited --ops 1 --exact
 		sign kept/limited --in message`)
 	for _, state := range states {
-		if got := s.old.ok("key get kept/" + state + " --field state"); got != state {
+		if got := s.old.ok("key show kept/" + state + " --field state"); got != state {
 			s.t.Fatalf("kept/%s is %s", state, got)
 		}
 	}
@@ -129,21 +130,21 @@ func (s *contents) fillStates() {
 
 func (s *contents) fillRights() {
 	s.old.ok(`
-		pki issue --role user --name app
-		pki issue --role user --name revoked
+		client-cert issue --role user --name app
+		client-cert issue --role user --name revoked
 		token create --name batch --ttl 7d --out batch.token
 		grant app sign kept
 		grant revoked sign kept
 		grant batch sign kept/ecdsa-p256
 		deny app sign kept/rsa-2048 --reason test`)
 	s.old.as("revoked").ok("sign kept/ecdsa-p256 --in message")
-	s.old.ok("pki revoke --role user --name revoked --reason test")
+	s.old.ok("client-cert revoke --role user --name revoked --reason test")
 }
 
 func (s *contents) fillApprovals() {
 	s.old.ok(`
-		pki issue --role user --name officer1
-		pki issue --role user --name officer2
+		client-cert issue --role user --name officer1
+		client-cert issue --role user --name officer2
 		group add officers officer1 officer2
 		class create guarded --approval deactivate:2:officers
 		key create kept/approved --algorithm aes-256-gcm --class guarded
@@ -165,7 +166,7 @@ func (s *contents) complete(with shell, request, key string) {
 	s.t.Helper()
 	with.as("officer2").ok("request approve " + request)
 	with.ok("request wait " + request)
-	if state := with.ok("key get " + key + " --field state"); state != "deactivated" {
+	if state := with.ok("key show " + key + " --field state"); state != "deactivated" {
 		s.t.Fatalf("%s is %s after its approved deactivation", key, state)
 	}
 }
@@ -197,12 +198,15 @@ func (s *contents) intact() {
 				s.t.Errorf("%s encrypts with a key that is %s: %v", n.ID, state, err)
 			}
 		}
-		cli := s.old.at(n)
+		cli := s.client.at(n)
 		cli.exits(8, "usage limit", "sign kept/limited --in message")
 		cli.as("app").ok("sign kept/ecdsa-p256 --in message")
 		cli.as("app").exits(4, "", "sign kept/rsa-2048 --in message")
 		cli.as("revoked").exits(4, "", "sign kept/ecdsa-p256 --in message")
 		cli.ok("sign kept/ecdsa-p256 --in message --token-file batch.token")
+		if got := cli.ok("decrypt kept/aes-256-gcm --in released.envelope"); got != string(message) {
+			s.t.Errorf("%s decrypts the envelope to %q", n.ID, got)
+		}
 		if s.release.Level >= 2 {
 			s.level2Works(n)
 		}
@@ -221,8 +225,32 @@ func (s *contents) intact() {
 	}
 	ignore := cmpopts.IgnoreMapEntries(func(name string, _ any) bool { return slices.Contains(volatile, name) })
 	for command, listed := range s.listed {
-		if diff := cmp.Diff(listed, decode[document](s.old, command), ignore); diff != "" {
+		now := decode[document](s.client, command)
+		if s.client.program != s.old.program {
+			dropAddedFields(now, listed)
+		}
+		if diff := cmp.Diff(listed, now, ignore); diff != "" {
 			s.t.Errorf("conclave %s has changed:\n%s", command, diff)
+		}
+	}
+}
+
+// dropAddedFields removes the fields that a newer command line prints, and an older one does not know.
+func dropAddedFields(newer, older any) { // any: as JSON is decoded
+	switch newer := newer.(type) {
+	case document:
+		known, _ := older.(document)
+		for name, value := range newer {
+			if was, has := known[name]; has {
+				dropAddedFields(value, was)
+			} else {
+				delete(newer, name)
+			}
+		}
+	case []any:
+		known, _ := older.([]any)
+		for i := range min(len(newer), len(known)) {
+			dropAddedFields(newer[i], known[i])
 		}
 	}
 }

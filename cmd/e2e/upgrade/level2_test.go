@@ -82,7 +82,7 @@ func recovered(ctx context.Context, api *client.Client) (proof, error) {
 // batch in the node's usage log, which both programs then verify.
 func (s *contents) level2Works(n *node) {
 	s.t.Helper()
-	cli := s.old.at(n)
+	cli := s.client.at(n)
 	cli.ok("wallet sign hot --transaction first.json")
 	cli.exits(8, "", "wallet sign hot --transaction second.json")
 

@@ -67,7 +67,7 @@ func encryptedByObject(ctx context.Context, api *client.Client) (proof, error) {
 // level3Works checks on one node that the wallets remember their payments, and that the refusals and the decoy's event stay.
 func (s *contents) level3Works(n *node) {
 	s.t.Helper()
-	cli := s.old.at(n)
+	cli := s.client.at(n)
 	for _, chain := range s.level3Chains() {
 		sign := fmt.Sprintf("wallet sign %s --transaction wallets/%[1]s.tx --withdrawal-id ", chain)
 		cli.exits(4, "signed already", sign+"w2")

@@ -12,14 +12,14 @@ func (s *contents) fillLevel5() {
 		key create kept/life/withdrawn --algorithm aes-256-gcm
 		key rotate kept/life/signed-off
 		key rotate kept/life/withdrawn
-		pki issue --role user --name retirer
+		client-cert issue --role user --name retirer
 		grant retirer get,sign-off,usage kept/life
 		ca create pki/renewing --parent pki/root --subject CN=Renewing --auto-renew`)
 	s.old.as("retirer").ok(`
 		key sign-off kept/life/signed-off --below 2 --reason test
 		key sign-off kept/life/withdrawn --below 2 --reason test
 		key sign-off kept/life/withdrawn --withdraw --reason test`)
-	for _, command := range []string{"class get automatic", "ca show pki/renewing"} {
+	for _, command := range []string{"class show automatic", "ca show pki/renewing"} {
 		s.listed[command] = decode[document](s.old, command)
 	}
 }
@@ -27,9 +27,9 @@ func (s *contents) fillLevel5() {
 // level5Works checks on one node that only the signed-off version is finished, and that the right usage has its limits.
 func (s *contents) level5Works(n *node) {
 	s.t.Helper()
-	cli := s.old.at(n)
+	cli := s.client.at(n)
 	for key, want := range map[string]bool{"kept/life/signed-off": true, "kept/life/withdrawn": false} {
-		if got := cli.ok("key get " + key + " -o json"); strings.Contains(got, `"finished":true`) != want {
+		if got := cli.ok("key show " + key + " -o json"); strings.Contains(got, `"finished":true`) != want {
 			s.t.Errorf("on %s, want a finished version (%t) in %s", n.ID, want, got)
 		}
 	}

@@ -30,7 +30,7 @@ func (s *contents) fillLevel6() {
 // level6Works checks on one node that a job's range skips a kept version, and that the revoked CA stays stopped.
 func (s *contents) level6Works(n *node) {
 	s.t.Helper()
-	cli := s.old.at(n)
+	cli := s.client.at(n)
 	const signOff = "key sign-off kept/life/withdrawn --below 2 --reason test --field skipped.0.version"
 	if got := cli.as("retirer").ok(signOff); got != "1" {
 		s.t.Errorf("on %s, the range skips version %q", n.ID, got)
@@ -50,12 +50,12 @@ func (s *contents) level6Keeps() {
 		causes["kept/life/withdrawn"] = fsm.BecauseOrdered
 	}
 	for name, cause := range causes {
-		if got := s.new.ok("key get " + name + " --field versions.0.finish.kept_for"); got != string(cause) {
+		if got := s.new.ok("key show " + name + " --field versions.0.finish.kept_for"); got != string(cause) {
 			s.t.Errorf("after the raise, %s is kept for %q, want %q", name, got, cause)
 		}
 	}
 	const listing = "key list --prefix kept"
-	raised := s.children(decode[document](s.old, listing), "items")
+	raised := s.children(decode[document](s.client, listing), "items")
 	for i, key := range s.children(s.listed[listing], "items") {
 		if name, named := key["name"].(string); !named || causes[name] == "" {
 			continue

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,16 +13,31 @@ import (
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 )
 
-// fromEachRelease runs a test for each release that is compared with this build, in parallel.
-func fromEachRelease(t *testing.T, test func(*testing.T, releases.Release)) {
-	t.Parallel()
+// servingLevel is the lowest feature level at which this build serves applications, and mixes with the nodes of a release.
+const servingLevel = 6
+
+func mixes(r releases.Release) bool { return r.Level >= servingLevel }
+
+func compared(t *testing.T) []releases.Release {
+	t.Helper()
 	all, err := releases.Compared()
 	must(t, err)
+	return all
+}
+
+// fromEach runs a test for the wanted ones of some releases, in parallel.
+func fromEach(t *testing.T, all []releases.Release, wanted func(releases.Release) bool, test func(*testing.T, releases.Release)) {
+	t.Parallel()
+	if !slices.ContainsFunc(all, wanted) {
+		t.Fatalf("none of these releases fits the test: %v", all)
+	}
 	for _, release := range all {
-		t.Run(release.Number, func(t *testing.T) {
-			t.Parallel()
-			test(t, release)
-		})
+		if wanted(release) {
+			t.Run(release.Number, func(t *testing.T) {
+				t.Parallel()
+				test(t, release)
+			})
+		}
 	}
 }
 
@@ -50,7 +66,13 @@ type shell struct {
 	harness.Shell
 	t       *testing.T
 	program string
+	early   bool // the program is release 0.2 or 0.3
 }
+
+// earlySpellings has the names that some commands have in releases 0.2 and 0.3.
+var earlySpellings = strings.NewReplacer(
+	"key show", "key get", "class show", "class get", "grant list", "grants list", "client-cert", "pki",
+)
 
 func (s shell) with(env ...string) shell {
 	s.Shell = s.With(env...)
@@ -59,7 +81,7 @@ func (s shell) with(env ...string) shell {
 
 func (s shell) at(n *node) shell { return s.with("CONCLAVE_ADDR=" + n.API) }
 
-// as uses the certificate that `pki issue` wrote for a user.
+// as uses the certificate that `client-cert issue` wrote for a user.
 func (s shell) as(user string) shell {
 	return s.with("CONCLAVE_CERT="+user+".crt", "CONCLAVE_KEY="+user+".key")
 }
@@ -67,6 +89,9 @@ func (s shell) as(user string) shell {
 // run splits a command line at spaces. More are further arguments, which may contain spaces.
 func (s shell) run(line string, more ...string) harness.Result {
 	s.t.Helper()
+	if s.early {
+		line = earlySpellings.Replace(line)
+	}
 	r, err := s.Run(s.t.Context(), s.program, append(strings.Fields(line), more...)...)
 	must(s.t, err)
 	return r

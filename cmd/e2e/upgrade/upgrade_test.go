@@ -20,37 +20,48 @@ type upgrade struct {
 	began time.Time
 }
 
-func TestRollingUpgrade(t *testing.T) { fromEachRelease(t, rollingUpgrade) }
+func TestRollingUpgrade(t *testing.T) { fromEach(t, compared(t), mixes, onEachToken(rollingUpgrade)) }
 
-func rollingUpgrade(t *testing.T, release releases.Release) {
-	for hsm, mandatory := range map[string][]string{
-		"soft":    algorithms,
-		"softhsm": softHSMAlgorithms,
-	} {
-		t.Run(hsm, func(t *testing.T) {
-			t.Parallel()
-			u := &upgrade{began: time.Now()}
-			u.contents = fill(releasedCluster(t, release, hsm), mandatory)
-			u.everyday("before", u.new, u.old)
-			u.sameAnswers()
-			u.load = startLoad(u.cluster)
-			u.check("all nodes run the release", u.release.Level)
-
-			u.thereAndBack()
-			u.nodeByNode()
-			u.raise()
-			u.startTheReleaseAgain(hsm)
-
-			u.load.stop()
-			u.load.kept(u.load.written)
-			u.load.recorded()
-			u.continued()
-			u.digestsAgree()
-			u.joinTheRelease()
-			u.restore()
-			t.Logf("%s: done, after %d rounds of load", time.Since(u.began).Round(time.Second), len(u.load.written))
-		})
+// onEachToken has a release form and fill a cluster for the test, once for each kind of token.
+func onEachToken(test func(*upgrade)) func(*testing.T, releases.Release) {
+	return func(t *testing.T, release releases.Release) {
+		for hsm, mandatory := range map[string][]string{
+			"soft":    algorithms,
+			"softhsm": softHSMAlgorithms,
+		} {
+			t.Run(hsm, func(t *testing.T) {
+				t.Parallel()
+				u := &upgrade{began: time.Now()}
+				u.contents = fill(releasedCluster(t, release, hsm), mandatory)
+				test(u)
+				t.Logf("%s: done, after %d rounds of load", time.Since(u.began).Round(time.Second), len(u.load.written))
+			})
+		}
 	}
+}
+
+func rollingUpgrade(u *upgrade) {
+	u.old.ok("backup save before.backup")
+	u.load = startLoad(u.cluster)
+	u.check("all nodes run the release", u.release.Level)
+
+	u.thereAndBack()
+	u.nodeByNode()
+	u.raise()
+	u.startTheReleaseAgain()
+
+	u.finish()
+	u.joinTheRelease()
+	u.restore()
+}
+
+// finish stops the load, checks all that it wrote, and has the new program complete what the release left open.
+func (u *upgrade) finish() {
+	u.load.stop()
+	u.load.kept(u.load.written)
+	u.load.recorded()
+	u.continued()
+	u.digestsAgree()
 }
 
 // check is what must hold after every step.
@@ -61,10 +72,10 @@ func (u *upgrade) check(step string, level uint32) {
 		u.digestsAgree()
 		u.intact()
 		u.new.ok("log verify --from released.note")
-		u.old.ok("log verify --from released.note")
+		u.client.ok("log verify --from released.note")
 		for _, n := range u.nodes {
 			u.new.ok("usage verify --data-dir " + n.ID + "/data")
-			u.old.ok("usage verify --data-dir " + n.ID + "/data")
+			u.client.ok("usage verify --data-dir " + n.ID + "/data")
 		}
 	})
 	if got := u.status().GetFeatureLevel(); got != level {
@@ -105,7 +116,7 @@ func (u *upgrade) nodeByNode() {
 		u.install(n, u.new, "")
 		u.check(n.ID+" is upgraded", u.release.Level)
 	}
-	u.everyday("upgraded", u.old, u.new)
+	u.new.ok("backup save upgraded.backup")
 	u.old.ok("backup verify upgraded.backup --identity dev-secrets/alice.custodian")
 
 	last := u.nodes[len(u.nodes)-1]
@@ -156,26 +167,21 @@ func (u *upgrade) raise() {
 		if raised := u.new.exits(0, "", "level raise"); namesRaise(raised.Stderr) != (level < fsm.FeatureLevel) {
 			u.t.Errorf("the raise to level %d of %d says: %s", level, fsm.FeatureLevel, raised.Stderr)
 		}
-		if level == fsm.KeptLevel {
-			u.level6Keeps()
-		}
 	}
 	u.advises(u.new, 0)
 	u.new.exits(0, "already at feature level", "level raise")
 	u.check("the cluster is at the newest level", fsm.FeatureLevel)
-	u.everyday("raised", u.old, u.new)
-	u.load.paused(u.sameAnswers)
-	u.new.ok("backup verify released.backup\nbackup verify raised.backup")
+	u.new.ok("backup save raised.backup\nbackup verify raised.backup\nbackup verify released.backup")
 }
 
 // startTheReleaseAgain makes the mistake of a rollback after the raise. Here the raise is in the node's snapshots. TestRunbooks in
 // cmd/e2e has it in the log. If there was no level to raise, the rollback must still work.
-func (u *upgrade) startTheReleaseAgain(hsm string) {
-	n := u.nodes[0]
+func (u *upgrade) startTheReleaseAgain() {
+	n, level := u.nodes[0], u.status().GetFeatureLevel()
 	u.snapshotAfter(n, u.applied())
 	if u.sameLevel() {
 		u.install(n, u.old, "")
-		u.check("n1 is rolled back after all nodes were upgraded", fsm.FeatureLevel)
+		u.check("n1 is rolled back after all nodes were upgraded", level)
 		u.install(n, u.new, "")
 		return
 	}
@@ -183,16 +189,16 @@ func (u *upgrade) startTheReleaseAgain(hsm string) {
 	n.server.stop(u.t)
 	u.start(n, u.old, "")
 	refusal := "upgrade this node"
-	if u.release.Level == 1 && hsm == "soft" { // 0.2 stops earlier, at the keystore that now has a post-quantum seed
+	if u.release.Level == 1 && u.hsm == "soft" { // 0.2 stops earlier, at the keystore that now has a post-quantum seed
 		refusal = "keystore format 3, this release reads 1"
 	}
-	if u.release.Level == 1 && hsm == "softhsm" { // 0.2 rejects unknown fields of a snapshot's header before it reads the level
+	if u.release.Level == 1 && u.hsm == "softhsm" { // 0.2 rejects unknown fields of a snapshot's header before it reads the level
 		refusal = "record 0: it is malformed or of a newer release"
 	}
 	n.server.refuses(u.t, refusal)
 	u.start(n, u.new, "")
 	u.serving()
-	u.check("the release refused a raised directory, and the new program took it back", fsm.FeatureLevel)
+	u.check("the release refused a raised directory, and the new program took it back", level)
 }
 
 // joinTheRelease adds a node that runs the release. If the release lacks the cluster's level, the node is refused, and
@@ -216,9 +222,7 @@ var fingerprint = regexp.MustCompile(`(?m)^  fingerprint +(\S+\n +\S+)$`)
 
 // restore has the new program restore a backup from before the upgrade. The level stays, so the release can serve the result too.
 func (u *upgrade) restore() {
-	for _, n := range u.nodes {
-		n.server.stop(u.t)
-	}
+	u.stop(u.nodes...)
 	n := u.spare("restored", "")
 	u.nodes, u.api, u.old, u.new = []*node{n}, n.api, u.old.at(n), u.new.at(n)
 	const restore = "restore before.backup --config restored.yaml "
@@ -232,7 +236,7 @@ func (u *upgrade) restore() {
 	for _, cli := range []shell{u.new, u.old} {
 		n.server = spawn(cli, "server", "--config", "restored.yaml")
 		eventually(u.t, "custodians unseal the restored node", func() error {
-			if r := cli.run("ceremony unseal " + custodians); r.Code != 0 {
+			if r := cli.run("unseal " + custodians); r.Code != 0 {
 				return fmt.Errorf("exit %d\n%s", r.Code, r.Stderr)
 			}
 			return nil
@@ -248,7 +252,9 @@ func (u *upgrade) restore() {
 }
 
 // TestDevRaisesItsCluster, which the release made.
-func TestDevRaisesItsCluster(t *testing.T) { fromEachRelease(t, devRaisesItsCluster) }
+func TestDevRaisesItsCluster(t *testing.T) {
+	fromEach(t, compared(t), func(releases.Release) bool { return true }, devRaisesItsCluster)
+}
 
 func devRaisesItsCluster(t *testing.T, release releases.Release) {
 	c := newCluster(t, release)

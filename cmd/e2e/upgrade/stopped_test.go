@@ -1,0 +1,88 @@
+package upgrade_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-vault/conclave/cmd/e2e/releases"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/kind"
+)
+
+const raiseToServe = "conclave level raise 6"
+
+// A release that lacks level 6 cannot mix with this build, so all its nodes stop first.
+func TestStoppedUpgrade(t *testing.T) {
+	fromEach(t, releases.Upgradable(), func(r releases.Release) bool { return !mixes(r) }, onEachToken(stoppedUpgrade))
+}
+
+func stoppedUpgrade(u *upgrade) {
+	if u.release.Level >= fsm.FinishedLevel {
+		u.overruleAWithdrawal()
+	}
+	u.refusedUntilTheRaise(u.new, "node can-restart "+u.nodes[0].ID)
+	u.stop(u.nodes...)
+
+	u.startAll(u.new)
+	for _, n := range u.nodes {
+		u.refusedUntilTheRaise(u.new.at(n), "sign kept/ecdsa-p256 --in message")
+	}
+	u.stopOneAndFailToRaise()
+	u.stop(u.nodes[:len(u.nodes)-1]...)
+
+	u.startAll(u.old)
+	u.intact()
+	u.t.Logf("%s: the release serves again before the raise", time.Since(u.began).Round(time.Second))
+	u.stop(u.nodes...)
+
+	u.startAll(u.new)
+	u.client = u.new
+	raised := u.new.exits(0, "", "level raise 6")
+	if u.release.Level >= fsm.FinishedLevel {
+		held := u.new.ok("key show orders --field versions.0.destruction_held_for")
+		if held == "" || !strings.Contains(raised.Stderr, "orders version 1") {
+			u.t.Errorf("the raise must hold the destruction of orders, and name it. It is held for %q:\n%s", held, raised.Stderr)
+		}
+	}
+	u.level6Keeps()
+	u.load = startLoad(u.cluster)
+	u.check("the raised cluster serves", servingLevel)
+	u.new.ok("backup verify released.backup")
+	u.startTheReleaseAgain()
+	u.finish()
+}
+
+func (u *upgrade) refusedUntilTheRaise(cli shell, line string) {
+	u.t.Helper()
+	if r := cli.run(line); r.Code == kind.ExitOK || !strings.Contains(r.Stdout+r.Stderr, raiseToServe) {
+		u.t.Fatalf("conclave %s: exit %d, want a refusal that names %q\n%s%s", line, r.Code, raiseToServe, r.Stdout, r.Stderr)
+	}
+}
+
+// overruleAWithdrawal leaves a sign-off that the raise to level 6 withdraws, which holds the version's destruction.
+func (u *upgrade) overruleAWithdrawal() {
+	u.old.ok(`
+		key create orders --algorithm aes-256-gcm
+		key rotate orders
+		key sign-off orders --below 2 --reason test
+		key sign-off orders --withdraw --reason test
+		key sign-off orders --below 2 --reason test
+		bulk retire --prefix orders --finished --destroy --reason test --yes`)
+}
+
+// stopOneAndFailToRaise stops the last node. The raise needs every member, and must change nothing without one.
+func (u *upgrade) stopOneAndFailToRaise() {
+	const history = "log list --subject orders -o json --field items"
+	cli, last := u.new.at(u.nodes[0]), u.nodes[len(u.nodes)-1]
+	before := cli.ok(history)
+	u.stop(last)
+	eventually(u.t, "the other nodes have a leader", func() error {
+		_, err := cli.Output(u.t.Context(), cli.program, strings.Fields(history)...)
+		return err
+	})
+	cli.exits(kind.ExitUnavailable, last.ID+" does not answer", "level raise 6", "--timeout", "5s")
+	if after, level := cli.ok(history), u.status().GetFeatureLevel(); after != before || level != u.release.Level {
+		u.t.Fatalf("after a refused raise, the cluster is at level %d, and the key has these events:\n%s", level, after)
+	}
+}
