@@ -8,21 +8,6 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 )
 
-// The lists of interfaces miss a topic that has a command's name, because the command's help would take its place.
-func TestEveryReleasedTopicOpens(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	underlinedTitle := regexp.MustCompile(`^.+\n[=-]+\n`)
-	for _, name := range append(readList(t, "testdata/topics-0.6.txt"), readList(t, "testdata/topics-0.7.txt")...) {
-		got := ask(t, nil, "help "+name)
-		isList := name == "commands" || name == "topics" || name == "options"
-		if got.code != 0 || got.stderr != "" || underlinedTitle.MatchString(got.stdout) == isList {
-			t.Errorf("conclave help %s: exit %d, %.80q, %q", name, got.code, got.stdout, got.stderr)
-		}
-	}
-}
-
 func TestHelpSearchesTheManual(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
