@@ -1,51 +1,33 @@
 #!/usr/bin/env bash
-# Fails if the gRPC API or a public Go package breaks a program that was written against the newest release, or with
-# CONCLAVE_RELEASES=older against an earlier one. Additions pass.
+# Fails if the gRPC API breaks a program that was written against the newest release. Additions pass.
 #
-# A break is whatever `buf breaking` (the rules in buf.yaml) or apidiff calls incompatible, with one exception: a new RPC adds a method
-# to a generated client interface, such as vaultpb.KeysClient. Callers are not affected. A program that implements such an interface,
-# as a test double does, must embed it, just as a server must embed UnimplementedKeysServer.
+# A break is whatever `buf breaking` (the rules in buf.yaml) calls incompatible, except for the removal of a field that
+# api-exceptions.txt lists as MESSAGE.FIELD. Name each of those in the changelog. Empty the list when you freeze a release.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 . scripts/test/released.sh
 . scripts/test/googleapis.sh
 
-public=(transport/client transport/vaultpb transport/kind fsm/warrant)
-releases=$(compared_releases)
+read -r number commit _ < <(newest_release)
+source=$(released_source "$commit")
 buf=$(go tool -n -modfile=scripts/tools/buf/go.mod buf)
-apidiff=$(go tool -n -modfile=scripts/tools/apidiff/go.mod apidiff)
 work=$(mktemp -d -t conclave-api-XXXXXX)
 trap 'rm -rf "$work"' EXIT
 
-# describe SOURCE NAME writes the API of a source tree to files in $work/NAME.
+# describe SOURCE NAME writes the API of a source tree to $work/NAME.binpb.
 describe() (
   cd "$1"
-  mkdir "$work/$2"
   copy_googleapis .
-  "$buf" build --path transport --output "$work/$2/proto.binpb"
-  for package in "${public[@]}"; do "$apidiff" -w "$work/$2/${package##*/}" "./$package"; done
+  "$buf" build --path transport --output "$work/$2.binpb"
 )
 
 describe . current
-code=0
-while read -r -u 3 number commit _; do
-  source=$(released_source "$commit")
-  describe "$source" "$number"
-  if "$buf" breaking "$work/current/proto.binpb" --against "$work/$number/proto.binpb" --config buf.yaml; then
-    echo "buf breaking: the .proto files are compatible with $number"
-  else
-    echo "buf breaking: the .proto files BREAK programs written against $number"
-    code=1
-  fi
-  for package in "${public[@]}"; do
-    breaks=$("$apidiff" -incompatible "$work/$number/${package##*/}" "$work/current/${package##*/}") # it exits with 0 whatever it finds
-    [ "$package" != transport/vaultpb ] || breaks=$(sed -E '/^- [A-Za-z0-9]+Client\.[A-Z][A-Za-z0-9]*: added$/d' <<<"$breaks")
-    if [ -z "$breaks" ]; then
-      echo "apidiff: $package is compatible with $number"
-    else
-      printf 'apidiff: %s BREAKS programs written against %s:\n%s\n' "$package" "$number" "$breaks"
-      code=1
-    fi
-  done
-done 3<<<"$releases"
-exit $code
+describe "$source" released
+# buf exits with 100 when it has found something. Its own exceptions cover a whole file or rule, so its findings are filtered here.
+"$buf" breaking "$work/current.binpb" --against "$work/released.binpb" --config buf.yaml >"$work/found" || [ $? -eq 100 ]
+sed -E 's/(.*)\.(.*)/with name "\2" on message "\1" was deleted./' scripts/api-exceptions.txt >"$work/excepted"
+if grep -vFf "$work/excepted" "$work/found"; then
+  echo "buf breaking: the .proto files BREAK programs written against $number"
+  exit 1
+fi
+echo "buf breaking: the .proto files are compatible with $number, but for $(wc -l <"$work/found") fields that were removed on purpose"

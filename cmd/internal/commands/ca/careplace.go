@@ -129,7 +129,7 @@ func checkPublishFirst(wait *durationpb.Duration) error {
 	return nil
 }
 
-// checkLevel refuses a cluster that may have a node which ignores those fields. Such a node would sign a CA without the limits of its
+// checkLevel refuses a cluster that may have a node which ignores inherit and publish_before. It would sign a CA without the limits of its
 // present certificate, or switch to a new version at once, and it does not refuse calls by itself.
 func checkLevel(ctx context.Context, c *client.Client) error {
 	status, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
