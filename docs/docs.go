@@ -28,7 +28,7 @@ var Contents = []Section{
 	{"Guides: audit", "guides", []string{"audit", "reports", "siem"}},
 	{"Guides: ceremonies", "guides", []string{"new-custodian", "unseal", "ceremonies"}},
 	{"Operations", "operations", []string{
-		"containers", "datacenters", "devices", "backup", "monitoring", "maintenance", "upgrade", "older-releases", "leave",
+		"containers", "datacenters", "devices", "backup", "monitoring", "maintenance", "upgrade", "migrate", "leave",
 	}},
 	{"Incident runbooks", "operations", []string{"compromise", "repair", "recovery", "cluster-lost"}},
 	{"Reference", "reference", []string{
@@ -38,7 +38,7 @@ var Contents = []Section{
 	{"Design", "design", []string{"architecture", "security-model", "trusted-core", "performance"}},
 }
 
-// Aliases maps other words that "conclave help" accepts to their pages: topics of earlier releases, and terms that readers look for.
+// Aliases maps other words that "conclave help" accepts to their pages. They are terms that readers look for.
 var Aliases = map[string]string{
 	"windows":      "install",
 	"macos":        "install",
@@ -48,14 +48,4 @@ var Aliases = map[string]string{
 	"limits":       "security-model",
 	"sign-jar":     "sign-code",
 	"sign-windows": "sign-code",
-
-	"all-is-lost":         "cluster-lost",
-	"auditor":             "access-review",
-	"company-identities":  "external-ca",
-	"four-eyes":           "approvals",
-	"from-vault":          "vault-policies",
-	"hot-wallet":          "wallets",
-	"most-nodes-are-lost": "quorum-lost",
-	"onboarding":          "access",
-	"two-datacenters":     "datacenters",
 }

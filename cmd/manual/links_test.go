@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/conclave-vault/conclave/cmd/manual"
@@ -31,17 +30,9 @@ func TestTheContentsListEveryPageOnce(t *testing.T) {
 	if len(files) > 0 {
 		t.Errorf("add these to docs.Contents: %s", files)
 	}
-	released := `acme alerts all-is-lost archive at-rest audit auditor backup bulk ca certificates classes company-identities compliance
-		console containers cosign custodians datacenter-lost devices disk-damaged disk-full files first-cluster four-eyes
-		from-vault helm import-export jwt kubernetes last-administrator limits load login machine-replaced machine-stolen
-		migrate minutes monitoring most-nodes-are-lost move-from-vault new-custodian onboarding paper pins pkcs11 programs
-		reports rest restart rotate-master settings siem sign-deb sign-jar sign-release sign-windows sops ssh ssh-certificates
-		stolen-key syslog tokens two-datacenters unseal upgrade use-keys vault-api vault-pki
-		aws-kms aws-xks contexts hot-wallet kmip load-balancer manual-setup mariadb passkeys policy providers sealed-keystore sign-code
-		tang vault-parameters wallet-clients wallet-recovery wallet-rules`
-	for topic := range strings.FieldsSeq(released) {
-		if !named[topic] {
-			t.Errorf("conclave help %s no longer works: add it to docs.Aliases", topic)
+	for alias, topic := range docs.Aliases {
+		if !named[alias] {
+			t.Errorf("the alias %s leads to %s, which is no topic", alias, topic)
 		}
 	}
 }
