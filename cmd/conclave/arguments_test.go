@@ -48,7 +48,7 @@ func TestATopicWithArgumentsSuggestsTheCommand(t *testing.T) {
 		"tokens bogus":                   "try: conclave token,",
 		"tokens --bogus":                 "unknown flag",
 		"classes list":                   "try: conclave class list,",
-		"hot-wallet list":                "try: conclave wallet list, conclave help wallets\n",
+		"wallets list":                   "try: conclave wallet list, conclave help wallets\n",
 		"audit verify FILE":              "conclave log verify,",
 		"policy apply FILE":              "try: conclave apply,",
 		"certificates revoke NAME":       "conclave client-cert revoke,",

@@ -72,7 +72,7 @@ func fill(t *testing.T, formerProgram, program, token, from string) *migration {
 	s.ok(`for who in alice bob carol; do cp old/custodians/$who.key $who.identity; done`)
 	return &migration{
 		t: t, former: s.with("PROGRAM=" + formerProgram), next: s.with("PROGRAM=" + program),
-		page:  manualtest.Open(t, "older-releases.md#migrate"),
+		page:  manualtest.Open(t, "migrate.md"),
 		token: token,
 	}
 }
@@ -184,7 +184,7 @@ func (m *migration) compareCatalog() {
 }
 
 // checkResults presents every ciphertext, MAC and signature of the former cluster again. Each gets the exit code that it got there,
-// except for the differences that conclave help older-releases lists.
+// except for the differences that CHANGELOG-0.1-0.4.md lists.
 func (m *migration) checkResults(s shell) {
 	checked := 0
 	for line := range strings.Lines(string(read(m.t, filepath.Join(s.Dir, "old", "said", "results.jsonl")))) {
