@@ -198,7 +198,7 @@ func TestHelpShowsThePageAndTheFlagShowsTheCommand(t *testing.T) {
 			t.Errorf("the command %s and its page do not point at each other:\n%s", page.Topic, own)
 		}
 	}
-	for word, want := range map[string]string{"first-clustr": "first-cluster", "quorum": "quorum-lost", "all-is-lots": "cluster-lost"} {
+	for word, want := range map[string]string{"first-clustr": "first-cluster", "quorum": "quorum-lost", "sign-windws": "sign-code"} {
 		if got := ask(t, nil, "help "+word); got.code != 2 || !strings.Contains(got.stdout+got.stderr, " conclave help "+want) {
 			t.Errorf("conclave help %s: %+v", word, got)
 		}
