@@ -12410,7 +12410,7 @@ func (x *BackupStatus) GetVerified() bool {
 type RaiseFeatureLevelRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Level         uint32                 `protobuf:"varint,2,opt,name=level,proto3" json:"level,omitempty"` // the current level plus one; a level that is already in effect is not an error
+	Level         uint32                 `protobuf:"varint,2,opt,name=level,proto3" json:"level,omitempty"` // at most 6, or the current level plus one; a level that is already in effect is not an error
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12464,7 +12464,7 @@ type RaiseFeatureLevelReply struct {
 	FeatureLevel uint32                 `protobuf:"varint,1,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // current feature level
 	Index        uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// The destructions that were ordered below feature level 6. No caller could hold them there, so their waiting period starts again with
-	// the raise.
+	// the raise. It has at most 10,000, of the keys that the caller may read.
 	Postponed     []*PostponedDestruction `protobuf:"bytes,3,rep,name=postponed,proto3" json:"postponed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -18016,14 +18016,12 @@ func (x *RequestReply) GetIndex() uint64 {
 // Request in fsm/warrant), and its id is a prefix of the hash. An approver should recompute both, and derive the description from the
 // command, before signing.
 type ChangeRequest struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Id     string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	State  string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // waiting, approved, expired, executed, rejected, withdrawn, outdated
-	Action string                 `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
-	Words  []string               `protobuf:"bytes,4,rep,name=words,proto3" json:"words,omitempty"` // each field of the command, as "name: value"
-	// why it needs approval, if that is not evident from the command. Except in a list, an open request for a wallet's rules has another
-	// line for each difference from the rules in force.
-	Why         string                 `protobuf:"bytes,5,opt,name=why,proto3" json:"why,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	State       string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // waiting, approved, expired, executed, rejected, withdrawn, outdated
+	Action      string                 `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	Words       []string               `protobuf:"bytes,4,rep,name=words,proto3" json:"words,omitempty"` // each field of the command, as "name: value"
+	Why         string                 `protobuf:"bytes,5,opt,name=why,proto3" json:"why,omitempty"`     // why it needs approval, if that is not evident from the command
 	Requester   string                 `protobuf:"bytes,6,opt,name=requester,proto3" json:"requester,omitempty"`
 	ExpiresAt   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"`
 	Quorums     []*Quorum              `protobuf:"bytes,8,rep,name=quorums,proto3" json:"quorums,omitempty"` // all must be reached
