@@ -116,7 +116,7 @@ func (f *failover) isBestCandidate(silence time.Duration) bool {
 			continue
 		}
 		_, reaches := p.report.Hears[f.leader]
-		// A node of release 0.3 does not say which members it reaches, so it may still reach the leader.
+		// A node that has answered with an error does not say which members it reaches, so it may still reach the leader.
 		if reaches || p.report.Distance == unreported || p.report.Term > own.Term {
 			return false
 		}

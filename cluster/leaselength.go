@@ -18,61 +18,23 @@ type LeaseChange struct {
 }
 
 // Length returns the current length of serving leases. It also returns wait, the longest time that a restriction (such as a revocation) may
-// have to wait for an unreachable node's lease to expire. Below feature level 3 the state records no length, so both values are inferred
-// from the last lease that this node was granted.
+// have to wait for an unreachable node's lease to expire. Below feature level 3 the state records no length, so leases are short, and the
+// wait is inferred from the last lease that this node was granted.
 func (l *Leases) Length() (length, wait time.Duration) {
 	granted, _ := l.cfg.LeaseLength()
 	outstanding := lease.Long
 	if granted == lease.Short || granted == lease.Unrecorded && l.holder.ShortTerm() != 0 {
 		outstanding = lease.Short
 	}
-	if granted == lease.Unrecorded && l.Current().Remaining() > l.cfg.Lease.D {
-		granted = lease.Long
-	}
 	return l.cfg.Lease.Of(granted), l.cfg.Lease.W(l.cfg.Lease.Of(outstanding))
 }
 
 // lengths returns the functions by which a new lease table of this node chooses the length of its grants.
 func (l *Leases) lengths() lease.Lengths {
-	all := lease.Lengths{ShortTerm: l.holder.ShortTerm(), State: func() lease.Length {
+	return lease.Lengths{ShortTerm: l.holder.ShortTerm(), State: func() lease.Length {
 		length, _ := l.cfg.LeaseLength()
 		return length
 	}}
-	if l.node.distance() == setFar {
-		all.Agreed = l.allPeersHaveWANTimers
-	}
-	return all
-}
-
-// allPeersHaveWANTimers reports whether every other member is configured with the WAN() timers. While the state records no lease length,
-// long leases are safe only in that case. Any member could become the next leader while running release 0.3, and would then wait only for
-// the lease length that its own configuration implies.
-func (l *Leases) allPeersHaveWANTimers() bool {
-	members := l.cfg.Members()
-	l.node.links.mu.Lock()
-	defer l.node.links.mu.Unlock()
-	for _, m := range members {
-		if m.ID == l.cfg.ID {
-			continue
-		}
-		p := l.node.links.peers[m.ID]
-		if p == nil || p.report.Distance != setFar && (p.report.Distance != unreported || !p.hasLongDeadline) {
-			return false
-		}
-	}
-	return true
-}
-
-// noteRenewalDeadline works out whether a node of release 0.3 is configured for long leases, which that release does not report. It uses
-// the deadline of the node's lease renewal request, which is 0.56 s with short leases and 1.9 s with long leases. Network delays can only
-// shorten the remaining time, so a short deadline is never mistaken for a long one.
-func (l *Leases) noteRenewalDeadline(ctx context.Context, from NodeID) {
-	deadline, limited := ctx.Deadline()
-	l.node.links.mu.Lock()
-	defer l.node.links.mu.Unlock()
-	if p := l.node.links.peers[from]; p != nil {
-		p.hasLongDeadline = limited && time.Until(deadline) > 2*l.cfg.Lease.Period()
-	}
 }
 
 // lengthLoop keeps the lease length in the replicated state suited to the round trips between the nodes. It acts only while this node is

@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 const (
@@ -50,7 +48,7 @@ type Link struct {
 	Via NodeID
 }
 
-// linkReport is the answer to a probe. A node of release 0.3 sends no report, which leaves the zero value.
+// linkReport is the answer to a probe. A node that answers with an error sends no report, which leaves the zero value.
 type linkReport struct {
 	Distance distance
 	// Hears lists the members that the reporting node reaches directly, with the round trip to each. The node can relay connections to
@@ -82,15 +80,14 @@ type peerLink struct {
 	answered          atomic.Pointer[time.Time] // when bytes last came in on a direct connection that this node dialed
 	lastProbeReceived atomic.Pointer[time.Time] // when the peer's last probe came in
 
-	addr            string          // the address at which the peer last authenticated with its key
-	samples         []time.Duration // the durations of recent probes, oldest first
-	roundTrip       time.Duration
-	healthySince    time.Time // the time since which the link has been neither silent nor impaired
-	report          linkReport
-	reported        time.Time
-	hasLongDeadline bool // the peer's lease renewals imply long leases; see noteRenewalDeadline
-	route           *route
-	trials          trials
+	addr         string          // the address at which the peer last authenticated with its key
+	samples      []time.Duration // the durations of recent probes, oldest first
+	roundTrip    time.Duration
+	healthySince time.Time // the time since which the link has been neither silent nor impaired
+	report       linkReport
+	reported     time.Time
+	route        *route
+	trials       trials
 }
 
 func newLinks(n *Node) *links {
@@ -235,7 +232,7 @@ func (l *links) probe(ctx context.Context, p *peerLink) {
 	}
 	var reply answer[linkReport]
 	sent := time.Now()
-	if err := conn.Invoke(ctx, methodProbe, nothing{}, &reply); err != nil && status.Code(err) != codes.Unimplemented {
+	if err := conn.Invoke(ctx, methodProbe, nothing{}, &reply); err != nil {
 		return
 	}
 	took := time.Since(sent)

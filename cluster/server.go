@@ -147,7 +147,6 @@ func (s *peerServer) renew(ctx context.Context, r *lease.Renew) (*answer[renewRe
 	for k := range r.Remaining {
 		r.Remaining[k] = max(0, r.Remaining[k]) // below zero it would be an entry that has run out already
 	}
-	s.node.Leases.noteRenewalDeadline(ctx, caller(ctx))
 	grant, err := s.node.Leases.grant(*r)
 	if err != nil {
 		err = ErrNotLeader // for this node, whatever the reason

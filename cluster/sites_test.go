@@ -173,21 +173,6 @@ func TestTimersFitWithoutALeader(t *testing.T) {
 	})
 }
 
-func TestWithoutARecordedLengthNearSitesKeepTheShortTimers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow")
-	}
-	t.Parallel()
-	inWorld(t, func(_ *testing.T, w *world) {
-		w.tune = func(c *cluster.Config) { c.LeaseLength = func() (lease.Length, uint64) { return lease.Unrecorded, 0 } }
-		w.spread(apart(20))
-		first := w.form(3)
-		w.never(30*time.Second, "long timers at 20 ms", first.UsesWANTimers)
-		w.spread(clustertest.RoundTrips{{0, 40, 40}, {40, 0, 80}, {40, 80, 0}})
-		w.within(30*time.Second, "long timers, for the round trip between the others", first.UsesWANTimers)
-	})
-}
-
 func TestTheLeadersSiteIsLost(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -317,12 +302,11 @@ func TestUnequalSettingsWithoutARecordedLength(t *testing.T) {
 	wan, lan := cluster.WAN(), cluster.LAN()
 	for name, c := range map[string]struct {
 		first, later [3]cluster.Timers
-		long         bool          // whether the first leader grants long leases
 		within       time.Duration // until the acknowledgement
 	}{
 		"only the leader has wan":       {first: [3]cluster.Timers{wan}, within: 20 * time.Second},
-		"all have wan":                  {first: [3]cluster.Timers{wan, wan, wan}, long: true, within: 20 * time.Second},
-		"the others restart with lan":   {[3]cluster.Timers{wan, wan, wan}, [3]cluster.Timers{1: lan, 2: lan}, true, 20 * time.Second},
+		"all have wan":                  {first: [3]cluster.Timers{wan, wan, wan}, within: 20 * time.Second},
+		"the others restart with lan":   {[3]cluster.Timers{wan, wan, wan}, [3]cluster.Timers{1: lan, 2: lan}, 20 * time.Second},
 		"one site keeps its short wait": {within: 7 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -335,7 +319,7 @@ func TestUnequalSettingsWithoutARecordedLength(t *testing.T) {
 				}
 				first := w.form(3)
 				time.Sleep(30 * time.Second)
-				if left := first.Leases.Current().Remaining(); left > 3*time.Second != c.long {
+				if left := first.Leases.Current().Remaining(); left > 3*time.Second {
 					t.Errorf("the leader's lease has %s left", left)
 				}
 				w.net.Isolate("n1", "n2", "n3")

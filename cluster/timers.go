@@ -46,7 +46,7 @@ func (t Timers) isWAN() bool { return t.Heartbeat > LAN().Heartbeat }
 type distance uint8
 
 const (
-	// unreported means that the node has not answered, or runs release 0.3, which reports no distance.
+	// unreported means that the node has not answered, or has answered with an error.
 	unreported distance = iota
 	// near means that all of the node's round trips are consistently short, or that the node is configured with LAN().
 	near
@@ -165,11 +165,6 @@ func (n *Node) adjustTimers() error {
 	extent, _ := n.largestDistance()
 	length, _ := n.cfg.LeaseLength()
 	distant := extent >= seemsFar || length == lease.Long
-	// If the replicated state cannot record a lease length, leases stay short. With the WAN timers, a short lease would expire before a
-	// failover is complete. Use the WAN timers only if the round trips are too long for the LAN timers to work at all.
-	if length == lease.Unrecorded {
-		distant = n.links.longestKnownRoundTrip() > remoteRoundTrip
-	}
 	if n.distant.Swap(distant) != distant && n.cfg.Timers == (Timers{}) {
 		n.log.Info("raft's timers follow the round trips", "across_sites", distant, "heartbeat", n.timers().Heartbeat)
 	}

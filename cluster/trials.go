@@ -152,7 +152,7 @@ func newTrialPool(dial func(context.Context, raft.Server) (net.Conn, error)) *po
 }
 
 // runTrial sends a message of the given size to a member, and reports whether the member answered. A refusal counts as an answer, because
-// release 0.4 does not know this call.
+// it has crossed the same path.
 func (l *links) runTrial(ctx context.Context, p *peerLink, from *pool, size int) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*handshakeTimeout)
 	defer cancel()
@@ -165,7 +165,7 @@ func (l *links) runTrial(ctx context.Context, p *peerLink, from *pool, size int)
 		return false
 	}
 	code := status.Code(conn.Invoke(ctx, methodTrial, make([]byte, size), new(answer[[]byte])))
-	return code == codes.OK || code == codes.Unimplemented || code == codes.PermissionDenied
+	return code == codes.OK || code == codes.PermissionDenied
 }
 
 func (*peerServer) trial(ctx context.Context, padding *[]byte) (*answer[[]byte], error) {

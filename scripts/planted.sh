@@ -43,8 +43,8 @@ remove_rules() {
     's/^\t\tg\.leaves\(ctx, req, v\)$/if planted != "no-batch-check" || req.count == 0 { & }/' \
     's/^\tv, err := g\.checkAgain\(ctx, req, first\)$/if planted == "no-batch-check" \&\& req.count > 0 { return first, nil }; &/'
   edit vault/audit/usage/log.go 's/^\tdone := l\.doneOf\(e\.Sequence\)$/if planted == "no-durable-record" { return nil }; &/'
-  # A new leader waits only for the lease length of its own setting.
-  edit cluster/lease/length.go 's/^\tt\.lengths = l$/&; if planted == "own-lease-length" \&\& l.Agreed == nil { return }/'
+  # A new leader waits only for short leases, whatever earlier leaders have granted.
+  edit cluster/lease/length.go 's/^\tt\.lengths = l$/&; if planted == "own-lease-length" { return }/'
 }
 
 # Heartbeats bypass raft's main loop again. The campaign's faults almost never order the messages as this needs, so a staged test does.

@@ -14,8 +14,8 @@ const (
 	Long
 	// Shortening means that new leases are short, while long leases may still be outstanding.
 	Shortening
-	// Unrecorded means that the replicated state cannot store a lease length, which is the case below feature level 3. Each leader then
-	// chooses the length from its own settings.
+	// Unrecorded means that the replicated state cannot store a lease length, which is the case below feature level 3. New leases are then
+	// short, but a leader of an earlier release may have granted long ones according to its own settings.
 	Unrecorded
 )
 
@@ -24,10 +24,6 @@ const (
 type Lengths struct {
 	// State returns the lease length that is recorded in the leader's applied state.
 	State func() Length
-	// Agreed reports whether it is safe to grant long leases although the state does not record their length. It is safe if every node that
-	// could become the next leader would wait for long leases to expire. Agreed is called only while State returns Unrecorded. If Agreed is
-	// nil, this leader grants no long leases during that time.
-	Agreed func() bool
 	// ShortTerm is the term of the last grant that the leader's own process received, if that grant promised that only short leases exist.
 	// Otherwise it is 0. It comes from Holder.ShortTerm.
 	ShortTerm uint64
@@ -53,17 +49,13 @@ func (t *Table) assumeLongLeasesExist() {
 
 // grantLength returns the duration of the serving leases that are granted now.
 func (t *Table) grantLength() time.Duration {
-	state := t.lengths.State()
-	if state == Unrecorded && t.lengths.Agreed != nil && t.lengths.Agreed() {
-		state = Long
-	}
-	return t.cfg.Of(state)
+	return t.cfg.Of(t.lengths.State())
 }
 
 // hasOnlyShortLeases reports whether this leader can promise that no long lease exists, and that it will grant none while the state records
 // no length. The promise is sent to nodes as Grant.OnlyShort.
 func (t *Table) hasOnlyShortLeases(now time.Duration) bool {
-	return t.lengths.State() == Unrecorded && t.lengths.Agreed == nil && now > t.longUntil
+	return t.lengths.State() == Unrecorded && now > t.longUntil
 }
 
 // LongExpired reports whether the state is Shortening, and every long lease of this term and of earlier terms has expired.

@@ -17,16 +17,16 @@ func (m *model) lengthAt(log []entry, applied uint64) (length Length, since uint
 	return m.length, 0
 }
 
-// lengths is how a process chooses the length of its grants.
+// lengths is how a process chooses the length of its grants. One with setLong stands for an earlier release, which grants long leases while
+// the state records no length.
 func (p *process) lengths() Lengths {
-	l := Lengths{ShortTerm: p.holder.ShortTerm(), State: func() Length {
+	return Lengths{ShortTerm: p.holder.ShortTerm(), State: func() Length {
 		length, _ := p.m.lengthAt(p.disk.log, p.applied)
+		if length == Unrecorded && p.setLong {
+			return Long
+		}
 		return length
 	}}
-	if p.setLong {
-		l.Agreed = func() bool { return true }
-	}
-	return l
 }
 
 // changeLength has a leader change the length now and then. It raises the feature level first, halfway through a campaign.
@@ -112,6 +112,14 @@ func TestLengthScenarios(t *testing.T) {
 			if m.nodes[0].table.LongExpired() {
 				m.set(Short, time.Second)
 			}
+		}},
+		// Node 2 leads for a moment, while node 0 still has its long lease.
+		"a brief term before": {length: Unrecorded, setLong: true, long: true, before: func(m *model) {
+			for id := 1; id < len(m.nodes); id++ {
+				m.cut[[2]int{0, id}], m.cut[[2]int{id, 0}] = true, true
+			}
+			m.nodes[2].elect()
+			m.run(m.now+2*time.Second, nil)
 		}},
 		// Node 1 misses the whole term of node 2, which grants long leases.
 		"a term between": {length: Unrecorded, long: true, before: func(m *model) {

@@ -83,7 +83,7 @@ type process struct {
 	paused time.Duration // until then it does nothing; its clock goes on
 	frozen time.Duration // until then its state machine does nothing
 
-	setLong bool // its setting asks for long leases
+	setLong bool // it runs an earlier release, and its setting asks for long leases
 
 	commit, applied uint64
 	fenced          map[uint64]bool // restrictions that it keeps to without having applied them

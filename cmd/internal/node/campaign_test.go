@@ -457,7 +457,6 @@ func TestNothingIsReleasedAgainstAnAcknowledgedRestriction(t *testing.T) {
 		"sick parts":                      {terrain{size: 3, persistent: true, sick: true}, 3 * time.Minute},
 		"3 sites":                         {terrain{size: 3, persistent: true, unequal: true, sites: true}, 3 * time.Minute},
 		"unequal settings":                {terrain{size: 3, persistent: true, unequal: true}, 3 * time.Minute},
-		"unequal settings at level 2":     {terrain{size: 3, persistent: true, unequal: true, level: 2}, 3 * time.Minute},
 	}
 	if (raceDetector || testing.Short()) && !long() {
 		delete(kinds, "5 nodes") // the slowest by far; it runs at its full length without the detector

@@ -14,11 +14,10 @@ import (
 // terrain is the cluster on which a campaign runs.
 type terrain struct {
 	size       int
-	persistent bool   // a restarted node is back with its keys at once
-	level      uint32 // the feature level; 0: the newest
-	sites      bool   // each node is in its own site, and the links' quality changes beside the other faults
-	unequal    bool   // the nodes' network settings differ and change; otherwise no node has one
-	sick       bool   // the faults are sickFaults
+	persistent bool // a restarted node is back with its keys at once
+	sites      bool // each node is in its own site, and the links' quality changes beside the other faults
+	unequal    bool // the nodes' network settings differ and change; otherwise no node has one
+	sick       bool // the faults are sickFaults
 }
 
 // faults returns the deck.
@@ -39,14 +38,11 @@ func (t terrain) faults() []fault {
 // networkSettings are the values of the setting network.
 var networkSettings = []string{"", "lan", "wan"}
 
-// configure gives the nodes their first settings. Those are such that leases begin long: at level 3 one node with wan is enough for that,
-// and below it every node needs it.
+// configure gives the nodes their first settings. One node with wan is enough for leases to begin long.
 func (c *campaign) configure() {
-	c.w.persistent, c.w.level = c.terrain.persistent, c.terrain.level
-	for i := range c.terrain.size {
-		if c.terrain.unequal && (i == 0 || c.terrain.level != 0) {
-			c.w.networks.Store(nthNode(i+1), "wan")
-		}
+	c.w.persistent = c.terrain.persistent
+	if c.terrain.unequal {
+		c.w.networks.Store(nthNode(1), "wan")
 	}
 }
 
@@ -55,7 +51,7 @@ func (c *campaign) configure() {
 func (c actor) reconfigure(fsm.NodeID) {
 	ids := c.w.ids()
 	c.dice.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
-	setting := networkSettings[min(c.dice.IntN(4), 2)] // wan twice as often, because it takes all nodes to have an effect below level 3
+	setting := networkSettings[c.dice.IntN(len(networkSettings))]
 	for _, id := range ids[:1+c.dice.IntN(len(ids))] {
 		c.w.stop(id)
 		c.w.networks.Store(id, setting)
