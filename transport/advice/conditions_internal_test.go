@@ -79,7 +79,6 @@ func TestEachWording(t *testing.T) {
 		}, "[n1] and [n2]; the majority may be"},
 
 		"network-timers-short":   {func(s reply) { far(s); s.Nodes[0].Network = "lan" }, "50 ms or more away: n1;"},
-		"lease-too-short":        {func(s reply) { far(s); s.FeatureLevel, s.Nodes[0].AcrossSites = 2, true }, "at feature level 2"},
 		"datacenter-mislabelled": {func(s reply) { far(s); s.Nodes[0].Datacenter = "other" }, "same datacenter label: other;"},
 		"link-relayed":           {func(s reply) { far(s); s.Nodes[0].Links[0].Via = "n3" }, "n1 to n2 via n3;"},
 	}

@@ -41,7 +41,6 @@ func labelsOf(s *vaultpb.StatusReply) map[fsm.NodeID]string {
 // networkWordings add a remedy to what the alerts say, which already name the nodes.
 var networkWordings = []wording{
 	remedied("network-timers-short", "remove the setting, or elections may never finish"),
-	remedied("lease-too-short", "set that, or upgrade all nodes and run: conclave level raise"),
 	remedied("datacenter-mislabelled", "set datacenter on each node, or one site may have most of the votes"),
 	remedied("link-relayed", "repair the network between them"),
 }

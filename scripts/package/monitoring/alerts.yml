@@ -600,20 +600,6 @@ groups:
           summary: "network-timers-short: no leader may last, and then no key can be used; remove the setting."
           description: "Run conclave status."
 
-      - alert: ConclaveLeaseTooShort
-        expr: max by (job) (conclave_alert{name="lease-too-short"}) == 1
-        labels: {severity: warning}
-        annotations:
-          summary: "lease-too-short: after the loss of the leader, the other sites stop using keys until they have elected another."
-          description: "Run conclave level raise."
-
-      - alert: ConclaveConfirmationsAmbiguous
-        expr: max by (job) (conclave_alert{name="confirmations-ambiguous"}) == 1
-        labels: {severity: warning}
-        annotations:
-          summary: "confirmations-ambiguous: until the feature level is raised, a client can use a confirmation to pay from another owner's tokens."
-          description: "Run conclave help upgrade."
-
       - alert: ConclaveDatacenterMislabelled
         expr: max by (job) (conclave_alert{name="datacenter-mislabelled"}) == 1
         labels: {severity: warning}
@@ -748,7 +734,7 @@ groups:
           description: "Run conclave node undrain NODE."
 
       - alert: ConclaveUnlistedAlert
-        expr: max by (job, name, severity) (conclave_alert{name!~"no-node-serves|node-alone|node-gone|node-sealed|module-hung|key-damaged|integrity-failed|hsm-failing|disk-slow|tree-differs|state-damaged|replicas-differ|disk-full|clock-wrong|usage-log-full|usage-log-summarised|usage-log-cut|logs-filling|receiver-behind|refusals-repeated|backup-failed|backup-old|keys-not-backed-up|node-certificate-ending|authority-ending|administrator-ending|clients-ending|approvers-ending|external-cas-ending|kmip-clients-ending|kmip-duplicate-names|aws-credentials-ending|aws-mac-keys-rotating|addresses-ending|host-certificate-ending|keys-ending|versions-ending-in-use|decryption-ending|decryption-ended|versions-running-out|keys-stolen-twins|issuers-ending|issuers-stopped|issuers-without-crl|issuers-same-subject|issuers-addresses-open|issuers-distrusted|rotations-overdue|steps-stuck|drills-overdue|renewals-blocked|reviews-overdue|approvals-waiting|master-exposed|shares-inconsistent|node-no-lease|consensus-trouble|restart-needs-custodians|keys-held|destruction-held|versions-kept|restriction-unheard|network-timers-short|lease-too-short|confirmations-ambiguous|datacenter-mislabelled|link-relayed|link-impaired|dns-failing|network-timers-long|node-restarted|master-missing|master-rotation-unfinished|keys-running-out|roster-outdated|administrator-renewal-due|backup-never|versions-ending|versions-ended|destruction-coming|destruction-done|keys-lapsed|clients-lapsed|identities-running-out|roots-ending|key-compromised|node-drained"}) == 1
+        expr: max by (job, name, severity) (conclave_alert{name!~"no-node-serves|node-alone|node-gone|node-sealed|module-hung|key-damaged|integrity-failed|hsm-failing|disk-slow|tree-differs|state-damaged|replicas-differ|disk-full|clock-wrong|usage-log-full|usage-log-summarised|usage-log-cut|logs-filling|receiver-behind|refusals-repeated|backup-failed|backup-old|keys-not-backed-up|node-certificate-ending|authority-ending|administrator-ending|clients-ending|approvers-ending|external-cas-ending|kmip-clients-ending|kmip-duplicate-names|aws-credentials-ending|aws-mac-keys-rotating|addresses-ending|host-certificate-ending|keys-ending|versions-ending-in-use|decryption-ending|decryption-ended|versions-running-out|keys-stolen-twins|issuers-ending|issuers-stopped|issuers-without-crl|issuers-same-subject|issuers-addresses-open|issuers-distrusted|rotations-overdue|steps-stuck|drills-overdue|renewals-blocked|reviews-overdue|approvals-waiting|master-exposed|shares-inconsistent|node-no-lease|consensus-trouble|restart-needs-custodians|keys-held|destruction-held|versions-kept|restriction-unheard|network-timers-short|datacenter-mislabelled|link-relayed|link-impaired|dns-failing|network-timers-long|node-restarted|master-missing|master-rotation-unfinished|keys-running-out|roster-outdated|administrator-renewal-due|backup-never|versions-ending|versions-ended|destruction-coming|destruction-done|keys-lapsed|clients-lapsed|identities-running-out|roots-ending|key-compromised|node-drained"}) == 1
         labels: {severity: "{{ $labels.severity }}"}
         annotations:
           summary: "A node has raised the alert {{ $labels.name }}, for which this file has no rule."

@@ -388,8 +388,6 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="approvers-ending"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="host-certificate-ending"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="network-timers-short"}', values: 1+0x5}
-      - {series: 'conclave_alert{job="conclave", instance="n1", name="lease-too-short"}', values: 1+0x5}
-      - {series: 'conclave_alert{job="conclave", instance="n1", name="confirmations-ambiguous"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="datacenter-mislabelled"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="link-relayed"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="link-impaired"}', values: 1+0x5}
@@ -448,8 +446,6 @@ tests:
           - {labels: '{alertname="ConclaveApproversEnding"}', value: 1}
           - {labels: '{alertname="ConclaveHostCertificateEnding"}', value: 1}
           - {labels: '{alertname="ConclaveNetworkTimersShort"}', value: 1}
-          - {labels: '{alertname="ConclaveLeaseTooShort"}', value: 1}
-          - {labels: '{alertname="ConclaveConfirmationsAmbiguous"}', value: 1}
           - {labels: '{alertname="ConclaveDatacenterMislabelled"}', value: 1}
           - {labels: '{alertname="ConclaveLinkRelayed"}', value: 1}
           - {labels: '{alertname="ConclaveLinkImpaired"}', value: 1}

@@ -34,11 +34,6 @@ func timersTooLong(f Facts) string {
 	return named("network: wan is set, but all other nodes are nearby", nodesWhere(f, topology.View.TimersTooLong))
 }
 
-func leaseTooShort(f Facts) string {
-	return when(slices.ContainsFunc(f.Network, func(v topology.View) bool { return v.LeaseTooShort(f.FeatureLevel) }),
-		"the cluster spans sites, but at feature level %d its lease is long enough only with network: wan on every node", f.FeatureLevel)
-}
-
 func mislabelled(f Facts) string {
 	var labels []string
 	for _, v := range f.Network {

@@ -67,11 +67,6 @@ func (v View) TimersTooLong() bool {
 	return v.Setting == WAN && len(v.Links) > 0 && !slices.ContainsFunc(v.Links, mayBeFar)
 }
 
-// LeaseTooShort reports whether the node has chosen the long timers in a cluster whose feature level cannot lengthen the lease to match.
-func (v View) LeaseTooShort(featureLevel uint32) bool {
-	return featureLevel < fsm.LeaseLevel && v.Setting == "" && v.AcrossSites && slices.ContainsFunc(v.Links, Link.BetweenSites)
-}
-
 // Mislabelled returns the node's datacenter label if a node in another site has it too; otherwise it returns "". Different labels on
 // nearby nodes are no mistake, because zones fail separately.
 func (v View) Mislabelled(labels map[fsm.NodeID]string) string {

@@ -20,29 +20,26 @@ func TestWhatFitsTheRoundTrips(t *testing.T) {
 	type links = []topology.Link
 	for name, c := range map[string]struct {
 		setting string
-		level   uint32
 		links   links
 		want    string
 	}{
-		"zones with their own labels":   {"", 2, links{link("other", ms), link("same", ms)}, ""},
-		"sites with their own labels":   {"", 3, links{link("other", 80*ms), link("same", ms)}, ""},
-		"one label on two sites":        {"", 3, links{link("same", 11*ms)}, "label"},
-		"sites below level 3":           {"", 2, links{link("other", 80*ms)}, "lease"},
-		"sites below level 3, with wan": {"wan", 2, links{link("other", 80*ms), link("same", ms)}, ""},
-		"lan, just near enough":         {"lan", 2, links{link("other", 49*ms)}, ""},
-		"lan, too far":                  {"lan", 3, links{link("other", 50*ms)}, "short"},
-		"wan in one site":               {"wan", 3, links{link("other", 5*ms)}, "long"},
-		"wan on a single node":          {"wan", 3, nil, ""},
-		"wan while the far site is off": {"wan", 3, links{link("same", ms), {To: "other", Silent: true}}, ""},
-		"a busy machine":                {"lan", 3, links{busy}, ""},
-		"a busy machine below level 3":  {"", 2, links{busy}, ""},
-		"a silent node":                 {"lan", 3, links{silent}, ""},
-		"a relayed link":                {"lan", 3, links{relayed}, ""},
+		"zones with their own labels":   {"", links{link("other", ms), link("same", ms)}, ""},
+		"sites with their own labels":   {"", links{link("other", 80*ms), link("same", ms)}, ""},
+		"one label on two sites":        {"", links{link("same", 11*ms)}, "label"},
+		"sites with wan":                {"wan", links{link("other", 80*ms), link("same", ms)}, ""},
+		"lan, just near enough":         {"lan", links{link("other", 49*ms)}, ""},
+		"lan, too far":                  {"lan", links{link("other", 50*ms)}, "short"},
+		"wan in one site":               {"wan", links{link("other", 5*ms)}, "long"},
+		"wan on a single node":          {"wan", nil, ""},
+		"wan while the far site is off": {"wan", links{link("same", ms), {To: "other", Silent: true}}, ""},
+		"a busy machine":                {"lan", links{busy}, ""},
+		"a silent node":                 {"lan", links{silent}, ""},
+		"a relayed link":                {"lan", links{relayed}, ""},
 	} {
 		v := topology.View{Node: "n1", Setting: c.setting, AcrossSites: c.setting != "lan", Links: c.links}
 		var got []string
 		for finding, holds := range map[string]bool{
-			"short": v.TimersTooShort(), "long": v.TimersTooLong(), "lease": v.LeaseTooShort(c.level), "label": v.Mislabelled(labels) == "eu",
+			"short": v.TimersTooShort(), "long": v.TimersTooLong(), "label": v.Mislabelled(labels) == "eu",
 		} {
 			if holds {
 				got = append(got, finding)
