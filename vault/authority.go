@@ -85,7 +85,7 @@ const (
 // certifyQuestion asks for the certificate of a member. Whoever asks: it is for that member's key.
 type certifyQuestion struct {
 	Node fsm.NodeID `cbor:"node"`
-	// APINames are further names, which only the member itself may ask for. Releases before 0.4 ignore them.
+	// APINames are further names, which only the member itself may ask for.
 	APINames []string `cbor:"api_names,omitempty"`
 }
 
@@ -395,9 +395,6 @@ func (a *Authority) renewal(s *fsm.State, n fsm.Node) (due time.Duration, err er
 	return due, nil
 }
 
-// errNamesIgnored ends by itself: a node that serves signs its own certificate.
-var errNamesIgnored = errors.New("the node that signed this node's certificate runs a release before 0.4, and left out api.names")
-
 func (a *Authority) renew(ctx context.Context, s *fsm.State, n fsm.Node) error {
 	q := certifyQuestion{Node: n.ID, APINames: a.apiNames}
 	der, err := a.certify(ctx, n.ID, q)
@@ -410,22 +407,8 @@ func (a *Authority) renew(ctx context.Context, s *fsm.State, n fsm.Node) error {
 	if err := signedBy(a.plane.State().Cluster().Authority, der); err != nil {
 		return err
 	}
-	var incomplete error
-	if c, err := x509.ParseCertificate(der); err == nil && members.Covers(c, n) && !members.Covers(c, n, a.apiNames...) {
-		incomplete = errNamesIgnored
-	}
-	if incomplete != nil && a.stillGood(s, n) { // else a certificate without the names is better than none
-		return incomplete
-	}
 	_, err = a.plane.Report(ctx, fsm.CertifyNode{Node: n.ID, Certificate: der})
-	return errors.Join(err, incomplete)
-}
-
-// stillGood reports whether this node's certificate needs no renewal, apart from its api.names.
-func (a *Authority) stillGood(s *fsm.State, n fsm.Node) bool {
-	c, err := x509.ParseCertificate(n.Certificate)
-	now, _ := a.plane.Clock.Known()
-	return err == nil && signedBy(s.Cluster().Authority, n.Certificate) == nil && termOf(c).has(now) && members.Covers(c, n)
+	return err
 }
 
 // signedBy: of two nodes one may be a moment behind, and then they know different authorities.

@@ -179,7 +179,7 @@ func hostOf(s usage.Source) netip.Addr {
 }
 
 var (
-	errNoSummary        = errors.New("it runs a release that keeps no usage summary; upgrade it, or see: conclave usage list")
+	errNoSummary        = errors.New("its answer lacks the usage summary that was asked for")
 	errNotHandedOver    = errors.New("no node that answers has its usage summary")
 	errEarlierForgotten = errors.New("the cluster no longer lists the nodes that left before it")
 )

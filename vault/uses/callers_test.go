@@ -1,7 +1,6 @@
 package uses_test
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"testing"
@@ -13,7 +12,6 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
-	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/uses"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
@@ -105,44 +103,6 @@ func TestASearchAmongVersionsIsOneUse(t *testing.T) {
 	_, _, err = n.Crypto.Verify(t.Context(), w.Admin, "pair", 0, hsm.SignInput{Message: data}, signed.Bytes)
 	w.must(err)
 	w.wantCallers("pair", "1 sign 1", "1 verify 1")
-}
-
-// peersWithoutSummary drops the fields of a question about uses that release 0.4 does not know.
-type peersWithoutSummary struct{ control.Peers }
-
-func (p peersWithoutSummary) Call(ctx context.Context, to fsm.NodeID, kind string, payload []byte) ([]byte, error) {
-	if kind != "uses" {
-		return p.Peers.Call(ctx, to, kind, payload)
-	}
-	return control.Serve(payload, func(q usage.Query) (usage.Page, error) {
-		q.Version, q.Lookup = 0, nil
-		known, err := control.Encode(q)
-		if err != nil {
-			return usage.Page{}, err
-		}
-		return control.Open[usage.Page](func() ([]byte, error) { return p.Peers.Call(ctx, to, kind, known) })
-	})
-}
-
-func TestANodeWithoutASummaryIsAGapOrIsReadFromItsLog(t *testing.T) {
-	w := cluster{vaulttest.FoundWith(t, func(c *vault.Config) { c.Peers = peersWithoutSummary{c.Peers} }, "n1", "n2"), t}
-	w.Genesis()
-	w.Unseal()
-	w.create(w.Node("n1"), "mac", hsm.HMACSHA256)
-	w.addVersions("mac", 1)
-	for _, version := range []fsm.Version{1, 2, 2} {
-		_, err := w.Node("n2").Crypto.MAC(t.Context(), w.Admin, "mac", version, nil)
-		w.must(err)
-	}
-	w.must(w.Node("n2").Uses.Log().Rotate(t.Context()))
-	if gaps := w.wantCallers("mac").Gaps; len(gaps) != 1 || gaps[0].Node != "n2" {
-		t.Errorf("gaps: %v", gaps)
-	}
-	second := uses.UseFilter{Key: "mac", Summary: true, Filter: usage.Filter{Version: 2}}
-	got, err := w.Node("n1").Uses.Preview(t.Context(), w.Admin, second, nil, "")
-	if err != nil || len(got.Lines) != 1 || got.Lines[0].Count != 2 || len(got.Unanswered) > 0 {
-		t.Errorf("%+v, %v", got, err)
-	}
 }
 
 func TestCountsBeginAtTheTimeAskedForOrSayWhereTheyDo(t *testing.T) {

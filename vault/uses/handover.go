@@ -135,17 +135,7 @@ func (h *handovers) inheritSummaries(ctx context.Context, index uint64) error {
 	if offer.err != nil {
 		return offer.err
 	}
-	if offer.HandsOver {
-		return errors.Join(log.Inherit(originOf(n), h.partFetcher(ctx, n.ID, "")), h.copyInherited(ctx, offer))
-	}
-	return log.Inherit(originOf(n), func([]byte) (usage.SummaryPart, error) {
-		var q usage.Lookup
-		for _, k := range s.Keys("", "", 0) {
-			q.KeyIDs = append(q.KeyIDs, string(k.ID))
-		}
-		all := h.uses.lookupOnNode(ctx, n, q)
-		return all.AsPart(), all.err
-	})
+	return errors.Join(log.Inherit(originOf(n), h.partFetcher(ctx, n.ID, "")), h.copyInherited(ctx, offer))
 }
 
 func (h *handovers) partFetcher(ctx context.Context, from fsm.NodeID, of usage.OriginID) func([]byte) (usage.SummaryPart, error) {
@@ -165,7 +155,7 @@ func (h *handovers) copyInherited(ctx context.Context, from nodeSummary) (err er
 }
 
 // run fetches from other nodes any usage summaries of removed nodes that this node lacks. It may lack them because it is new, was
-// down, ran release 0.5 or has a damaged file. Once it has caught up with all other nodes, it asks again only after a node is
+// down, or has a damaged file. Once it has caught up with all other nodes, it asks again only after a node is
 // removed or a local copy is lost.
 func (h *handovers) run(ctx context.Context) error {
 	type position struct {
@@ -204,7 +194,7 @@ func (h *handovers) catchUp(ctx context.Context, s *fsm.State) bool {
 		if err != nil && ctx.Err() == nil {
 			h.plane.Logger.Warn("the usage summaries of former nodes are not copied yet", "node", n.ID, "err", err)
 		}
-		complete = complete && offer.HandsOver && err == nil
+		complete = complete && offer.err == nil && err == nil
 	}
 	return complete
 }

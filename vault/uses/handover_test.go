@@ -15,49 +15,32 @@ import (
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
-// handoverPeers makes one node answer as release 0.5 does, and counts the questions about the uses of n3.
+// handoverPeers counts the questions about the uses of n3.
 type handoverPeers struct {
 	control.Peers
-	old   fsm.NodeID
 	asked *atomic.Int32
 }
 
 func (p handoverPeers) Call(ctx context.Context, to fsm.NodeID, kind string, payload []byte) ([]byte, error) {
-	call := func() ([]byte, error) { return p.Peers.Call(ctx, to, kind, payload) }
-	aboutUses := slices.Contains([]string{"uses", "summary-part", "inherit-summary"}, kind)
-	if aboutUses && to == "n3" {
+	if to == "n3" && slices.Contains([]string{"uses", "summary-part", "inherit-summary"}, kind) {
 		p.asked.Add(1)
 	}
-	switch {
-	case !aboutUses || to != p.old:
-		return call()
-	case kind != "uses":
-		return nil, control.ErrInvalid
-	}
-	return control.Serve(payload, func(usage.Query) (usage.Page, error) {
-		page, err := control.Open[usage.Page](call)
-		if page.Found != nil {
-			page.Found.HandsOver = false
-		}
-		return page, err
-	})
+	return p.Peers.Call(ctx, to, kind, payload)
 }
 
 func TestARemovedNodeHandsOverItsCallers(t *testing.T) {
 	for name, tc := range map[string]struct {
-		old, down    fsm.NodeID
+		down         fsm.NodeID
 		stolen, lost bool
 	}{
 		"healthy":            {},
-		"it runs 0.5":        {old: "n3"},
-		"another runs 0.5":   {old: "n2"},
 		"another is down":    {down: "n2"},
 		"it does not answer": {down: "n3", lost: true},
 		"stolen":             {stolen: true, lost: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var asked atomic.Int32
-			alter := func(c *vault.Config) { c.Peers = handoverPeers{c.Peers, tc.old, &asked} }
+			alter := func(c *vault.Config) { c.Peers = handoverPeers{c.Peers, &asked} }
 			w := cluster{vaulttest.FoundWith(t, alter, "n1", "n2", "n3"), t}
 			w.Genesis()
 			w.Unseal()

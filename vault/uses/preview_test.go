@@ -10,7 +10,6 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/uses"
@@ -150,29 +149,6 @@ func TestPagesHaveEachUseOnceAndAnOverflowConcernsOneKey(t *testing.T) {
 		}
 	}
 	if old := w.previewPage("n1:0"); old.FromSummary || len(old.Unanswered) == 0 {
-		t.Errorf("with a token of release 0.5: %+v", old)
-	}
-}
-
-func TestGrantsAreUnknownOnceANodeWithoutASummaryHasArchived(t *testing.T) {
-	w := cluster{vaulttest.FoundWith(t, func(c *vault.Config) { c.Peers = peersWithoutSummary{c.Peers} }, "n1", "n2"), t}
-	w.Genesis()
-	w.Unseal()
-	w.create(w.Node("n1"), "mac", hsm.HMACSHA256)
-	w.create(w.Node("n1"), "pair", hsm.Ed25519)
-	bob := w.Client(fsm.RoleUser, "bob")
-	macs := bobMay(fsm.OpMAC, "mac")
-	verifies := bobMay(fsm.OpVerify, "pair")
-	w.Propose(adding(macs, verifies, bobMay(fsm.OpSign, "pair")))
-	_, err := w.Node("n2").Crypto.MAC(t.Context(), bob, "mac", 0, nil)
-	w.must(err)
-	w.must(w.Node("n2").Uses.Log().Rotate(t.Context()))
-	page := w.previewPage("")
-	if !slices.Equal(page.Grants, []string{macs.ID()}) || !slices.Equal(page.UnknownGrants, []string{verifies.ID()}) {
-		t.Errorf("with its log: %+v", page)
-	}
-	w.ArchiveUses()
-	if page := w.previewPage(""); len(page.UnknownGrants) != 3 || len(page.Unanswered) != 1 {
-		t.Errorf("without its log: %+v", page)
+		t.Errorf("with a position in the usage logs: %+v", old)
 	}
 }

@@ -39,9 +39,7 @@ func (g PreviewGap) Reason() string {
 		"conclave usage list names them", g.unnamed, g.Key, g.To.UTC().Format(time.RFC3339))
 }
 
-func (g PreviewGap) lacksSummary() bool {
-	return g.Cause == usage.GapIndexing || errors.Is(g.Err, errNoSummary)
-}
+func (g PreviewGap) lacksSummary() bool { return g.Cause == usage.GapIndexing }
 
 // isOnlyInSummary reports whether the uses are missing only from the node's usage summary, so that its usage log may still have them.
 func (g PreviewGap) isOnlyInSummary() bool { return g.lacksSummary() || g.Cause == gapOverflow }

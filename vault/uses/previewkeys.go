@@ -15,8 +15,7 @@ const (
 	firstPreviewKeys = 1000
 	maxPreviewKeys   = 8000
 
-	// keyTokenPrefix marks a page token that holds a keyCursor. Other tokens hold a position in the usage logs, and may come
-	// from a node of release 0.5.
+	// keyTokenPrefix marks a page token that holds a keyCursor. Other tokens hold a position in the usage logs.
 	keyTokenPrefix = "keys="
 	keyTokenFormat = keyTokenPrefix + "%d,%s"
 )

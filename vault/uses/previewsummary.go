@@ -2,7 +2,6 @@ package uses
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -114,9 +113,7 @@ func (t *previewTally) addKey(k previewKey, lines []nodeLine) (gaps []PreviewGap
 // shouldReadLogs reports whether it is worth reading the usage logs in addition to the summaries. That is so if the summaries gave an
 // inexact result, and all logs are reachable and short.
 func (t *previewTally) shouldReadLogs(nodes []nodeSummary, gaps []PreviewGap) bool {
-	slow := func(n nodeSummary) bool {
-		return n.Records > exactRecords || (n.err != nil && !errors.Is(n.err, errNoSummary))
-	}
+	slow := func(n nodeSummary) bool { return n.Records > exactRecords || n.err != nil }
 	inexact := t.doubtful || !t.earliest.IsZero() || slices.ContainsFunc(gaps, PreviewGap.isOnlyInSummary)
 	return inexact && !slices.ContainsFunc(nodes, slow)
 }

@@ -109,7 +109,6 @@ func (u *Evidence) list(ctx context.Context, f UseFilter, token string, limit in
 		q := q
 		q.From, q.End = at.next, at.end
 		p, err := u.askLogPage(ctx, n.ID, q, f.reader)
-		p.Entries = slices.DeleteFunc(p.Entries, func(e usage.Entry) bool { return !f.PassesVersion(&e) }) // release 0.4 ignores it
 		return stretch{n.ID, p, err}
 	})
 	logs = slices.DeleteFunc(logs, func(l stretch) bool { return l.node == "" })

@@ -122,7 +122,7 @@ func (u *Evidence) serveLogPage(ctx context.Context, q readerQuery) (usage.Page,
 func (r usesReader) markHidden(page *PreviewPage, prefix string) {
 	for _, g := range access.Visible(r.state, r.who) {
 		if !g.Deny && !r.canSeeAllOf(g.Scope) {
-			page.Grants = append(page.Grants, g.ID()) // listed as used too, because release 0.5 ignores UnknownGrants
+			page.Grants = append(page.Grants, g.ID()) // it may have allowed a use
 			page.UnknownGrants = append(page.UnknownGrants, g.ID())
 		}
 	}
@@ -131,7 +131,7 @@ func (r usesReader) markHidden(page *PreviewPage, prefix string) {
 	for _, key := range r.hiddenKeys(prefix) {
 		gap := PreviewGap{UseGap: UseGap{Gap: usage.Gap{Cause: gapHidden}}, Key: key}
 		page.Gaps = append(page.Gaps, gap)
-		page.Unanswered = append(page.Unanswered, Unanswered{"*", errors.New(gap.Reason())}) // release 0.5 ignores Gaps
+		page.Unanswered = append(page.Unanswered, Unanswered{"*", errors.New(gap.Reason())}) // marks the page as incomplete
 	}
 }
 

@@ -2,7 +2,6 @@ package uses
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -26,7 +25,7 @@ func (u *Evidence) summaries(ctx context.Context, f UseFilter, q usage.Lookup) (
 	s := u.plane.State()
 	nodes = u.lookup(ctx, s, q)
 	for _, g := range u.gaps(s, nodes, f.Since) {
-		if g.Cause == usage.GapIndexing || errors.Is(g.Err, errNoSummary) {
+		if g.Cause == usage.GapIndexing {
 			return nil, nil, nil
 		}
 		if g.Node != "" { // a gap without a node is a restore, which is already reported for each node that it removed

@@ -1,17 +1,13 @@
 package node
 
 import (
-	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -83,46 +79,5 @@ func TestANodeChoosesOnlyItsOwnNames(t *testing.T) {
 				t.Errorf("%s asks for %s in the certificate of %s: %v, want %v", c.from, c.name, c.of, err, c.want)
 			}
 		}
-	})
-}
-
-// olderPeers are nodes of 0.3, which ignore the names in the question.
-type olderPeers struct {
-	control.Peers
-	self  fsm.NodeID
-	asked *atomic.Int32
-}
-
-func (p olderPeers) Call(ctx context.Context, to fsm.NodeID, kind string, payload []byte) (_ []byte, err error) {
-	if kind == "certify" {
-		p.asked.Add(1)
-		if payload, err = control.Encode(certifyQuestion{Node: p.self}); err != nil {
-			return nil, err
-		}
-	}
-	return p.Peers.Call(ctx, to, kind, payload)
-}
-
-func TestAPINamesAmongOlderNodes(t *testing.T) {
-	t.Parallel()
-	inWorld(t, func(w *world) {
-		first := w.unsealed(3)
-		var asked atomic.Int32
-		w.alter = func(p *process, c *vault.Config) {
-			c.APINames, c.Peers = []string{"vault.example"}, olderPeers{c.Peers, p.id, &asked}
-		}
-		w.stop("n2")
-		w.restart("n2")
-		w.within(time.Minute, "it asks", func() bool { return asked.Load() > 0 })
-		before := w.shownBy("n2").Raw
-		changed := func() bool { return !slices.Equal(w.shownBy("n2").Raw, before) }
-		w.never(2*time.Minute, "it records a certificate that is no better", changed)
-
-		_, _, err := first.vault.Authority.Replace(w.ctx(), w.admin, request(), "a test")
-		w.must(err)
-		w.within(time.Minute, "it takes a certificate without the name when it needs one", changed)
-
-		w.unseal("n2")
-		w.showsNames("n2", "[n2 vault.example] []")
 	})
 }

@@ -56,8 +56,8 @@ func (e *Entry) ofAnyKey() bool {
 	return e.Kind == KindGap || e.Kind == KindLost || e.Kind == KindCrash || (e.Count != 0 && e.KeyID == "")
 }
 
-// PassesVersion reports whether a record may concern the filter's version.
-func (f Filter) PassesVersion(e *Entry) bool {
+// passesVersion reports whether a record may concern the filter's version.
+func (f Filter) passesVersion(e *Entry) bool {
 	return f.Version == 0 || f.Version == e.Version || e.ofAnyKey()
 }
 
@@ -66,7 +66,7 @@ func (q Query) chooses(e Entry) bool {
 	named := func(a string) bool {
 		return a == e.Action || strings.HasSuffix(a, ".") && strings.HasPrefix(e.Action, a)
 	}
-	return (read == q.Reads || read && len(q.Actions) > 0) && q.PassesVersion(&e) &&
+	return (read == q.Reads || read && len(q.Actions) > 0) && q.passesVersion(&e) &&
 		(q.KeyID == "" || e.ofAnyKey() || q.KeyID == e.KeyID || q.KeyName != "" && q.KeyName == e.KeyID) &&
 		(q.Principal == "" || q.Principal == e.Principal || strings.HasSuffix(e.Principal, "/"+q.Principal)) &&
 		(len(q.Actions) == 0 || slices.ContainsFunc(q.Actions, named)) &&

@@ -16,7 +16,7 @@ const (
 	GapIndexing    Cause = "indexing"    // the summary is behind the log, or cannot be read
 	GapEvicted     Cause = "evicted"     // the summary reached its size, and forgot versions
 	GapTruncated   Cause = "truncated"   // the end of the log was cut off or rewritten
-	GapUnreachable Cause = "unreachable" // the node did not answer, or its release has no summary
+	GapUnreachable Cause = "unreachable" // the node did not answer
 	GapRemoved     Cause = "removed"     // the node left the cluster with its summary
 	GapRestored    Cause = "restored"    // the cluster was restored from a backup
 	GapPublic      Cause = "public"      // only operations with public keys are missing: see Found.PublicSince

@@ -60,22 +60,6 @@ func (l *Log) SummaryPart(ctx context.Context, q PartQuery) (part SummaryPart, e
 	return part, err
 }
 
-// AsPart makes a whole summary of an answer about all keys, which is all that a node of release 0.5 can give. It lacks the
-// refusals, and has one period for each line.
-func (f Found) AsPart() SummaryPart {
-	all := histories{}
-	for _, l := range f.Lines {
-		uses := period{First: l.All.First.UnixNano(), Last: l.All.Last.UnixNano(), Count: int64(l.All.Count)}
-		all.addCell(cell{of: l.Of, source: l.Source}, uses)
-	}
-	f.Lines = nil
-	part := SummaryPart{Coverage: f}
-	for of, lines := range all {
-		part.Histories = append(part.Histories, history{Of: of, Lines: lines})
-	}
-	return part
-}
-
 // allUnmerged returns the uses that the stored histories do not have yet.
 func (x *index) allUnmerged() histories {
 	all := histories{}

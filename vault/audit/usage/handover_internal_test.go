@@ -88,7 +88,7 @@ func TestAPartialOrDamagedCopyIsNoSummary(t *testing.T) {
 		wantNone()
 
 		behind := Found{Gaps: []Gap{{Cause: GapIndexing, To: n.Now()}}}
-		n.must(n.Inherit(someOrigin, func([]byte) (SummaryPart, error) { return behind.AsPart(), nil }))
+		n.must(n.Inherit(someOrigin, func([]byte) (SummaryPart, error) { return SummaryPart{Coverage: behind}, nil }))
 		found, err := n.Lookup(t.Context(), Lookup{Origin: someOrigin.ID()})
 		if err != nil || len(found.Gaps) != 1 || found.Gaps[0].Cause != GapMissing {
 			t.Errorf("%+v, %v", found, err)

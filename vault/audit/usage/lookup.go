@@ -59,10 +59,9 @@ type Found struct {
 	// from which the summary could be rebuilt. Zero: none is missing.
 	PublicSince time.Time
 
-	// Release 0.5 leaves the next fields empty.
 	Origin    OriginID // repeats Lookup.Origin
 	Inherited []Origin // the other summaries that the node has, which this answer does not include
-	HandsOver bool     // the node answers a PartQuery
+	HandsOver bool     // the node answers a PartQuery; nodes of 0.7 and 1.0.0-rc.1 send none without it
 }
 
 // Lookup answers from the summary, which includes every use that was recorded before the call, or else has a gap.

@@ -21,7 +21,7 @@ type Query struct {
 	Filter
 	// End is the number behind the last record to look at; 0: all. With the End of its first page a list ends, however fast the log grows.
 	End uint64
-	// Lookup asks another node for Page.Found in place of records. Read ignores it, and so does a release without a summary.
+	// Lookup asks another node for Page.Found in place of records. Read ignores it.
 	Lookup *Lookup `cbor:",omitempty"`
 	// View, if set, hides or redacts each record before the filter sees it.
 	View func(Entry) (shown Entry, visible bool) `cbor:"-"`

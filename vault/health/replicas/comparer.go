@@ -66,7 +66,7 @@ func (c *Comparer) Report() Report {
 }
 
 // Compare has the leader begin a comparison, and does not wait for its end. The report shows none running if the leader cannot be
-// reached, or runs an older release.
+// reached.
 func (c *Comparer) Compare(ctx context.Context) Report {
 	defer c.wakeUp()
 	return c.fetch(ctx, reportQuery{Compare: true})

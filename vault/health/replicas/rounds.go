@@ -21,7 +21,7 @@ const (
 
 // Why a member was not compared. Anyone who may see the status reads these, so they quote no error.
 const (
-	whySilent       = "it does not answer, or runs an older release"
+	whySilent       = "it does not answer"
 	whyOtherRelease = "it runs another release than the leader"
 	whyMissed       = "it was not at the agreed index in time"
 	whyNoDigest     = "it did not finish hashing its records"
