@@ -21,11 +21,11 @@ const (
 	maxEditRunes  = MaxDescription // a longer value is truncated; only a label's value can be longer
 )
 
-// WithLogValues makes an UpdateKey command log its old and new values, if the cluster's feature level allows that. It returns any other
-// command unchanged. The node that proposes the command calls it.
-func (s *State) WithLogValues(c Command) Command {
+// WithLogValues makes an UpdateKey command log its old and new values. It returns any other command unchanged. The node that proposes the
+// command calls it.
+func WithLogValues(c Command) Command {
 	if update, is := c.(UpdateKey); is {
-		update.LogValues = s.Admits(UpdateKey{LogValues: true}).Code == CodeOK
+		update.LogValues = true
 		return update
 	}
 	return c

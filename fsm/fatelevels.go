@@ -59,24 +59,6 @@ func (v *KeyVersion) spareHeldBelowLevel6(x *execution, cause FateCause) {
 	}
 }
 
-// FirstStillNeededVersion finds the first version that the sign-off of a range must not include, because there is evidence that the version
-// is still needed. Versions that are already signed off are ignored.
-//
-// It finds such a version only below KeptLevel. At those levels Apply cannot skip a version within a range, so the proposer must end the
-// range before that version.
-func (s Schedule) FirstStillNeededVersion(k *Key, below Version) (first Skipped, found bool) {
-	if s.state.keepsVersions() {
-		return Skipped{}, false
-	}
-	for i := range k.Versions {
-		v := &k.Versions[i]
-		if evidence := s.earlierEvidence(k, v); evidence != nil && v.Version < below && !v.SignedOff() {
-			return Skipped{v.Version, evidence.Cause, evidence.At}, true
-		}
-	}
-	return Skipped{}, false
-}
-
 // earlierEvidence returns the evidence that a version is still needed, or nil. Below KeptLevel the state has no Keep records, so the
 // evidence is reconstructed from the other fields that those levels store.
 func (s Schedule) earlierEvidence(k *Key, v *KeyVersion) *Keep {

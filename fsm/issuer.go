@@ -68,9 +68,6 @@ func (kind Issues) check(c CreateKey, from origin, level uint32) error {
 	return nil
 }
 
-// AdmitsImportedCA is Admits for the import of a CA's key.
-func (s *State) AdmitsImportedCA() Result { return s.Requires(importedCALevel, "importing a CA") }
-
 // AdmitsIssuer runs those checks of a new issuer's later steps that need no key, so that they can be refused before its name is taken.
 // The request id may be empty.
 func (s *State) AdmitsIssuer(url string, id RequestID) Result {

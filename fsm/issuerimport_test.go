@@ -14,9 +14,6 @@ func TestACAIsImportedFromLevel2(t *testing.T) {
 		return fsm.ImportKey{Key: issuingKey(name, kind), ImportKey: "n1/" + uuid("import key")}
 	}
 	s.turnsDown(importing("old", fsm.IssuesX509), fsm.CodeInvalid, "cannot be imported")
-	if r := s.m.State().AdmitsImportedCA(); r.Code != fsm.CodeUnsupported {
-		t.Errorf("at level 1: %+v", r)
-	}
 	s.must(fsm.RaiseFeatureLevel{Level: 2, Nodes: s.levels(2)})
 	if also := s.m.State().Concerned(importing("old", fsm.IssuesX509)).Also; !slices.Contains(also, fsm.OpIssueCA) {
 		t.Errorf("the import also needs %v", also)

@@ -247,10 +247,6 @@ func TestRaisingTheLevelKeepsWhatWasSeenToBeNeeded(t *testing.T) {
 	for cause, history := range historiesAtLevel5 {
 		s := scheduledAt(t, 5)
 		history(s)
-		first, found := s.m.State().Schedule().FirstStillNeededVersion(new(s.key("k")), 2)
-		if !found || first.Version != 1 || first.Cause != cause {
-			t.Errorf("%s: below level 6, a job would stop at %+v", cause, first)
-		}
 		s.raiseTo(6)
 		s.wantKeptFor(cause)
 		s.must(signOffK)

@@ -1,7 +1,8 @@
 package fsm
 
 // This file lists every rule that depends on the feature level, both in fsm and in the packages that import it. Actions and stored fields
-// are not listed here, because each declares its own level.
+// are not listed here, because each declares its own level. A feature is not listed either if Apply has no rule for it, and
+// only a cluster that serves applications can use it.
 
 // FeatureLevel is the newest feature level that this release understands. A new cluster starts at this level. An existing cluster stays at
 // the level that its log records while its nodes are upgraded one by one, and a log entry then raises the level.
@@ -44,13 +45,6 @@ const (
 
 	// CardsLevel is the feature level from which every node supports the request that collects custodians' cards.
 	CardsLevel = 2
-
-	// TemplateNamesLevel is the feature level from which a certificate template can use the less common subject attributes and the less
-	// common types of name.
-	TemplateNamesLevel = 2
-
-	// LongNonceLevel is the feature level from which a ciphertext can have the 16-byte IV that some HSMs generate.
-	LongNonceLevel = 2
 
 	// UsageCountsLevel is the feature level from which a single record in a usage log can stand for several uses.
 	UsageCountsLevel = 2
@@ -110,8 +104,7 @@ const (
 	// levels need an address of more than 16 characters.
 	shortDestinationLevel = 3
 
-	// WayOutLevel is the feature level from which Apply enforces the invariants for wallets that vault/wallet/DESIGN.md lists. For clusters
-	// below this level, see Wallets.AssessBeforeProposal.
+	// WayOutLevel is the feature level from which Apply enforces the invariants for wallets that vault/wallet/DESIGN.md lists.
 	WayOutLevel = 3
 
 	// SeedLevel is the feature level from which each node's HSM token has a seed. No seed is created below this level, because the node
@@ -121,9 +114,6 @@ const (
 	// HybridLevel is the feature level from which connections between nodes must use a hybrid post-quantum key exchange. Every node that
 	// understands this level already offers such an exchange, so no connection between members is still classical when the level is raised.
 	HybridLevel = 3
-
-	// CloudExportLevel is the feature level from which every node knows the formats in which keys are exported to clouds.
-	CloudExportLevel = 3
 
 	// BackupChangesLevel is the feature level from which the files of restrictions, which are saved beside the backups, also contain the
 	// events of other changes. A restore uses these events to list the changes that the backup lacks. Earlier releases refuse such a file,
@@ -142,12 +132,6 @@ const (
 const (
 	// deactivationMarkLevel is the feature level from which KeyVersion.DeactivatedByCommand is recorded.
 	deactivationMarkLevel = 4
-
-	// validityLevel is the feature level from which the cluster records the Validity of a wallet's transaction.
-	validityLevel = 4
-
-	// warningsLevel is the feature level from which an approval request for a wallet's transaction stores the warnings about it.
-	warningsLevel = 4
 )
 
 // Level 5 belongs to release 0.6.

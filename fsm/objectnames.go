@@ -170,30 +170,6 @@ func (c RenameObject) renamedAttributes(s *State, k *Key) ([]Attribute, error) {
 	return all, cmp.Or(validText("the new name", c.To, MaxAttributesBytes), ValidReason(c.Reason), checkAttributes(all))
 }
 
-// AtLevel returns the command to propose for renaming the object at the cluster's feature level. Below objectRepairLevel, RenameObject does
-// not exist, so it returns an equivalent UpdateObject. The caller then needs the right that a KMIP client needs to update the object.
-func (c RenameObject) AtLevel(s *State) (Command, Result) {
-	k := s.KeyRecord(c.Name)
-	if s.FeatureLevel() >= objectRepairLevel || k == nil || k.Object == nil {
-		return c, Result{}
-	}
-	all, err := c.renamedAttributes(s, k)
-	if err != nil {
-		return nil, refused(err, s.applied)
-	}
-	o := k.Object
-	return UpdateObject{Name: c.Name, Revision: o.Revision, Attributes: all, ActivateAt: o.ActivateAt, DeactivateAt: o.DeactivateAt}, Result{}
-}
-
-// BuildHideCommand returns the command to propose when an officer hides an object. Below objectRepairLevel, DestroyObject.Hide does not
-// exist, so it returns the command for a client's Destroy. That command refuses an active object, and records no reason.
-func (s *State) BuildHideCommand(name KeyName, reason string) DestroyObject {
-	if s.FeatureLevel() < objectRepairLevel {
-		return DestroyObject{Name: name}
-	}
-	return DestroyObject{Name: name, Hide: true, Reason: reason}
-}
-
 // checkObject refuses to cancel the destruction of a KMIP object if another object has taken its name, and the folder requires unique
 // names.
 func (c ChangeKey) checkObject(x *execution, k Key) error {

@@ -34,7 +34,7 @@ func TestNoCommandBringsADuplicateIntoAUniqueFolder(t *testing.T) {
 		t.Errorf("after a snapshot: %q, %v", got.FolderRequiringUniqueNames("kmip/db/x"), got.FoldersWithDuplicates())
 	}
 	s.must(fsm.UpdateObject{Name: objectKey("hidden"), Attributes: []fsm.Attribute{n}, Activate: true}) // it gains no name
-	s.must(s.m.State().BuildHideCommand(objectKey("hidden"), "stray"))
+	s.must(fsm.DestroyObject{Name: objectKey("hidden"), Hide: true, Reason: "stray"})
 	s.changeObject("doomed", fsm.ActionDeactivate, fsm.ActionDestroy)
 	s.wantObjectsFound(objectsWith(n), "kept")
 	if got := s.m.State().FoldersWithDuplicates(); got != nil {
@@ -100,12 +100,8 @@ func TestBelowLevel3AClientsCommandsRemoveADuplicate(t *testing.T) {
 		s.must(newObject(known, objectNamed("n")))
 	}
 	s.turnsDown(fsm.SetObjectFolder{Folder: "kmip/db", UniqueNames: true}, fsm.CodeUnsupported, "feature level 3")
-	if _, r := (fsm.RenameObject{Name: objectKey("renamed"), To: "n"}).AtLevel(s.m.State()); r.Code != fsm.CodeExists {
-		t.Errorf("%+v", r)
-	}
-	rename, _ := fsm.RenameObject{Name: objectKey("renamed"), To: "stray"}.AtLevel(s.m.State())
-	s.must(rename)
-	s.must(s.m.State().BuildHideCommand(objectKey("hidden"), "stray"))
+	s.must(fsm.UpdateObject{Name: objectKey("renamed"), Attributes: []fsm.Attribute{objectNamed("stray")}})
+	s.must(fsm.DestroyObject{Name: objectKey("hidden")})
 	s.wantObjectsFound(objectsWith(objectNamed("n")), "kept")
 }
 

@@ -69,7 +69,6 @@ type adversary struct {
 	random   *rand.Rand
 	shape    fsm.Shape
 	ops      caller
-	vets     bool // its node does, see Wallets.AssessBeforeProposal
 	parts    bool // the rules have a limit for each destination, and stop the wallet
 	window   []held
 	requests map[move]string
@@ -130,11 +129,6 @@ func (a *adversary) command(m move) fsm.SignTransfer {
 func (a *adversary) propose(by caller, m move) (fsm.Result, []fsm.Event) {
 	c, s := a.command(m), a.m.State().At(a.clock)
 	op := s.KeyRecord(c.Name).SigningAction()
-	if a.vets {
-		for _, id := range s.Wallets().AssessBeforeProposal(&c, op, by.id).Supersedes {
-			a.by(by, fsm.CodeOK, fsm.DecideRequest{ID: id})
-		}
-	}
 	return a.applyEntry(fsm.Entry{Command: c.Command(op), Actor: by.id, Credential: by.shown})
 }
 
@@ -324,9 +318,6 @@ func (a *adversary) escape() {
 			a.broken[invariant] = fmt.Sprintf("%+v: %s", m, r.Message)
 		}
 	}
-	if a.vets { // a node cannot make room among the requests of one identity
-		by = a.ops
-	}
 	for i := 0; a.parts && i < 3; i++ { // the client stops the wallet
 		a.must(fsm.CountRefusal{Name: "model", Hash: [32]byte{byte(i)}})
 	}
@@ -378,20 +369,6 @@ func TestTheAdversaryBeatsFeatureLevel2(t *testing.T) {
 			a.attack(16)
 			a.escape()
 			maps.DeleteFunc(holding, func(invariant string, _ bool) bool { return a.broken[invariant] != "" })
-		}
-	}
-}
-
-func TestAtFeatureLevel2ANodeKeepsApprovalsAndRescuesSafe(t *testing.T) {
-	for _, f := range fsm.Families(2) {
-		random := seed.Rand(t)
-		for round := range 5 {
-			a := newAdversary(t, random, f, 2)
-			a.vets = true
-			a.attack(16)
-			if a.escape(); a.broken[approvalsPayOnce]+a.broken[rescuesPass] != "" {
-				t.Fatalf("%s, round %d: %v", f, round, a.broken)
-			}
 		}
 	}
 }

@@ -38,13 +38,8 @@ type decision struct {
 	signing signing
 	// rescue is set if the wallet's open rescue allows the transaction. It is that rescue as it will be after the transaction.
 	rescue *OpenRescue
-	// waived reports that the transaction is treated as a cancellation, so its payments do not count against limits. That happens only
-	// below WayOutLevel.
-	waived bool
 	// routine reports that a refusal is no sign of misuse: see Assessment.Routine.
 	routine bool
-	// spendFull reports that the transaction's spend already has the largest allowed number of different transfers.
-	spendFull bool
 
 	// duplicate is the record of an already used withdrawal id, if checkWalletWithdrawalReuse has refused the transaction because of it.
 	duplicate *withdrawal
@@ -67,12 +62,8 @@ func (w *Wallet) chain(id uint64) chainView {
 }
 
 // decide evaluates a transaction against its wallet's rules. op is OpSignTransfer or OpSignRescue.
-func (ws Wallets) decide(c *SignTransfer, op Action, by Actor) (decision, error) {
-	return ws.decideAt(ws.state.FeatureLevel(), c, op, by)
-}
-
-func (ws Wallets) decideAt(level uint32, c *SignTransfer, op Action, by Actor) (d decision, err error) {
-	d = decision{SignTransfer: c, state: ws.state, level: level, op: op, by: by}
+func (ws Wallets) decide(c *SignTransfer, op Action, by Actor) (d decision, err error) {
+	d = decision{SignTransfer: c, state: ws.state, level: ws.state.FeatureLevel(), op: op, by: by}
 	if d.key, d.wallet, err = ws.find(c.Name); err != nil {
 		return d, err
 	}
@@ -173,7 +164,7 @@ func (d *decision) prepare() {
 	}
 
 	if d.level < WayOutLevel && d.countsAsCancellation() {
-		d.payments, d.waived = nil, len(t.Payments) > 0
+		d.payments = nil
 	}
 	d.signing = signing{Transfer: hash, Payments: d.payments, Fee: UnitsOf(d.fee), ID: d.ID, At: d.state.now, Rules: d.wallet.Revision}
 	if d.level >= WayOutLevel {
@@ -313,7 +304,6 @@ func (d *decision) checkSigningCount() error {
 	if d.known != nil || len(d.before.Signings) < room || d.level >= WayOutLevel && d.Transfer.isPlainCancellation() {
 		return nil
 	}
-	d.spendFull = true
 	return d.refuseUnlessCancelOrRevoke("the number of transfers for one nonce or input",
 		refuse(CodeLimit, "%d different transfers have been signed for this nonce or input, which is the limit", len(d.before.Signings)))
 }
@@ -341,10 +331,7 @@ type Assessment struct {
 	// these two fields.
 	Refusal   RefusalClass
 	Duplicate string
-	// Supersedes lists the ids of the requests for approval that this transaction replaces. The proposer must withdraw them first. Only Vet
-	// sets this field.
-	Supersedes []string
-	decision   decision
+	decision  decision
 }
 
 // Assess checks a transaction of the caller by against the wallet's rules, without changing the state. It decides as SignTransfer or

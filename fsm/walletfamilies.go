@@ -93,9 +93,6 @@ func Families(level uint32) (all []Family) {
 	return all
 }
 
-// Level returns the feature level that introduced the family, or 0 if the family is unknown.
-func (f Family) Level() uint32 { return f.row().level }
-
 // Replaces reports whether, on this family's chains, a transaction can replace an earlier transaction by reusing its nonce or one of its
 // inputs. If not, the chain can execute both transactions.
 func (f Family) Replaces() bool { return f.row().exclusion != byBytes }

@@ -37,7 +37,7 @@ func (x *exchange) history(c fsm.SignTransfer) fsm.SignedTransaction {
 func TestTheHistoryNamesCoinsAndConsolidations(t *testing.T) {
 	rules := changed(bitcoinRules("2"), func(r *fsm.WalletRules) { r.Addresses = 1000 })
 	x := newExchange(t, rules)
-	x.signs(x.vetted(withCoins(toChange("z"), 0))) // level 2 cannot record them
+	x.signs(toChange("z")) // level 2 cannot record coins
 	x.raised()
 	want := fsm.SignedTransaction{
 		Kind: fsm.KindConsolidation, ID: "tx2", MaxFee: "0.00001", Change: []fsm.SignedCoin{{Amount: "1", Path: "1/999", Name: hot}},

@@ -89,21 +89,19 @@ func TestOnlyAnotherTransferCompetesForANonce(t *testing.T) {
 
 func TestAnIDIsRememberedUntilItsTransactionExpires(t *testing.T) {
 	for name, test := range map[string]struct {
-		level               uint32
 		expires, remembered time.Duration
 	}{
-		"soon":           {level: 4, expires: time.Minute, remembered: aDay},
-		"in three days":  {level: 4, expires: 3 * aDay, remembered: 3 * aDay},
-		"beyond the cap": {level: 4, expires: math.MaxInt64, remembered: 30 * aDay},
-		"at level 3":     {level: 3, expires: 3 * aDay, remembered: aDay},
+		"soon":           {expires: time.Minute, remembered: aDay},
+		"in three days":  {expires: 3 * aDay, remembered: 3 * aDay},
+		"beyond the cap": {expires: math.MaxInt64, remembered: 30 * aDay},
 	} {
 		t.Run(name, func(t *testing.T) {
 			x, c := onTron(t, hourly(tronRules())), withID(tronPayment("a", shop), "w1")
-			x.raiseTo(test.level)
+			x.raiseTo(4)
 			c.Validity = fsm.Validity{Expiration: x.clock.Add(test.expires), Blockhash: "hash"}
 			promised := x.assessment(c).RememberedUntil()
-			lost := x.loses(func(signs func(fsm.SignTransfer)) { signs(x.vetted(c)) })
-			if got := fsm.ParseSignedTransaction(lost[len(lost)-1]).Validity; (got == c.Validity) != (test.level == 4) {
+			lost := x.loses(func(signs func(fsm.SignTransfer)) { signs(c) })
+			if got := fsm.ParseSignedTransaction(lost[len(lost)-1]).Validity; got != c.Validity {
 				t.Errorf("the history has %+v", got)
 			}
 			x.countAgain(lost)

@@ -21,15 +21,6 @@ func (v Validity) malformed() bool {
 	return !v.Expiration.inCalendar() || v.Blockhash != "" && !isWord(v.Blockhash, maxShort)
 }
 
-// reducedToLevel returns v reduced to what a cluster at the given feature level can store. Below validityLevel, the result is empty.
-func (v Validity) reducedToLevel(level uint32) Validity {
-	if level < validityLevel {
-		return Validity{}
-	}
-	v.Expiration = min(v.Expiration, lastInstant)
-	return v
-}
-
 // readValidity parses a transaction's validity from the fields of its event, which decision.detail wrote.
 func readValidity(fields map[string]string) Validity {
 	v := Validity{Blockhash: fields["blockhash"]}

@@ -11,13 +11,8 @@ const (
 )
 
 // Warn attaches warnings to a transaction, so that approvers see them if the transaction needs approval. A warning must never get a
-// transaction refused. Warn therefore truncates the warnings to the size limits, and attaches none if the cluster's feature level cannot
-// store them.
-func (ws Wallets) Warn(c *SignTransfer, warnings []string) {
-	if ws.state.FeatureLevel() >= warningsLevel {
-		c.Warnings = boundedWarnings(warnings)
-	}
-}
+// transaction refused. Warn therefore truncates the warnings to the size limits.
+func (c *SignTransfer) Warn(warnings []string) { c.Warnings = boundedWarnings(warnings) }
 
 // warningsOf returns the warnings to store in the request for approval of a command. Only commands that sign for a wallet have warnings.
 func warningsOf(c Command) []string {

@@ -11,11 +11,8 @@ import (
 func TestARequestKeepsBoundedWarnings(t *testing.T) {
 	x := newExchange(t, depositRules()).raised()
 	c, long := deposit("a", "46"), slices.Repeat([]string{strings.Repeat("€", 200)}, 20)
-	if x.m.State().Wallets().Warn(&c, long); c.Warnings != nil {
-		t.Fatal("at level 3, the command has a field that older nodes do not know")
-	}
 	x.must(fsm.RaiseFeatureLevel{Level: 4, Nodes: x.levels(4)})
-	x.m.State().Wallets().Warn(&c, long)
+	c.Warn(long)
 	before := len(x.m.State().Approvals().Requests())
 	x.expect(c, fsm.CodeNeedsApproval, "above 45")
 	x.expect(deposit("a", "46"), fsm.CodeNeedsApproval, "above 45")

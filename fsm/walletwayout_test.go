@@ -13,13 +13,6 @@ func (x *exchange) raised() *exchange {
 	return x
 }
 
-// vetted is the command that a node would propose.
-func (x *exchange) vetted(c fsm.SignTransfer) fsm.SignTransfer {
-	s := x.m.State().At(x.clock)
-	s.Wallets().AssessBeforeProposal(&c, s.KeyRecord(c.Name).SigningAction(), x.app.id)
-	return c
-}
-
 func depositRules() fsm.WalletRules {
 	r := bitcoinRules("2")
 	r.Chains[0].Limits = append(r.Chains[0].Limits, fsm.Limit{Asset: "BTC", To: []string{fsm.ToOwn}, PerPeriod: "50", ApprovalAfter: "45"})
@@ -35,19 +28,18 @@ func toChange(inputs string) fsm.SignTransfer {
 }
 
 func TestAReplacementCountsWhatItPaysToOwnAddresses(t *testing.T) {
-	for _, x := range []*exchange{newExchange(t, depositRules()), newExchange(t, depositRules()).raised()} {
-		x.signs(toChange("a"), toChange("c"))
-		x.expect(x.vetted(deposit("ab", "1000")), fsm.CodeBudget, "to its own addresses")
-		x.expect(x.vetted(deposit("a", "1000")), fsm.CodeBudget, "to its own addresses")
-		x.signs(x.vetted(deposit("a", "30")))
-		x.signs(x.vetted(deposit("a", "30")))
-		x.expect(x.vetted(deposit("c", "30")), fsm.CodeBudget, "it has spent 30")
+	x := newExchange(t, depositRules()).raised()
+	x.signs(toChange("a"), toChange("c"))
+	x.expect(deposit("ab", "1000"), fsm.CodeBudget, "to its own addresses")
+	x.expect(deposit("a", "1000"), fsm.CodeBudget, "to its own addresses")
+	x.signs(deposit("a", "30"))
+	x.signs(deposit("a", "30"))
+	x.expect(deposit("c", "30"), fsm.CodeBudget, "it has spent 30")
 
-		x.signs(deposit("d", "15"))
-		x.signs(x.vetted(deposit("d", "14.9"))) // a sweep pays for its fee bump
-		x.expect(x.vetted(deposit("c", "1")), fsm.CodeNeedsApproval, "above 45")
-		x.signs(x.vetted(toChange("d")))
-	}
+	x.signs(deposit("d", "15"))
+	x.signs(deposit("d", "14.9")) // a sweep pays for its fee bump
+	x.expect(deposit("c", "1"), fsm.CodeNeedsApproval, "above 45")
+	x.signs(toChange("d"))
 }
 
 func TestWhatLevel2TookForACancellationIsNotAllowedAlready(t *testing.T) {

@@ -208,7 +208,7 @@ func (d *decision) checkConfirmation(l *Limit, t *Transfer, c Confirmation, what
 		}
 		return d.forbid("%s to %s needs a withdrawal id, and the signature of the service in confirmed_by", l.Asset, to)
 	}
-	text := t.ConfirmationTextAt(d.level, d.state.cluster.ID, d.Name, c.IssuedAt)
+	text := t.confirmationTextAt(d.level, d.state.cluster.ID, d.Name, c.IssuedAt)
 	used, remembered := d.state.withdrawals.Get(walletRecordID(d.Name, t.Withdrawal))
 	switch issued := c.issuedTime(); {
 	case !(warrant.Signature{Key: l.ConfirmedBy, Value: c.Signature}).Verifies([]byte(text)):
@@ -273,8 +273,8 @@ func (t *Transfer) ConfirmationText(cluster string, wallet KeyName, issuedAt int
 	return text
 }
 
-// ConfirmationTextAt returns the text that a confirmation must sign for a cluster at the given feature level.
-func (t *Transfer) ConfirmationTextAt(level uint32, cluster string, wallet KeyName, issuedAt int64) string {
+// confirmationTextAt returns the text that a confirmation must sign for a cluster at the given feature level.
+func (t *Transfer) confirmationTextAt(level uint32, cluster string, wallet KeyName, issuedAt int64) string {
 	if level < WayOutLevel {
 		return t.paymentsText(cluster, wallet, issuedAt)
 	}

@@ -24,7 +24,6 @@ import (
 	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
-	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
 // shop is a node with the keys shop/aes and shop/ed25519, and a user who may use them.
@@ -144,16 +143,6 @@ func TestABatchAnswersInOrderAndSharesRecords(t *testing.T) {
 	want := []string{"bank refused 1 2 b1", "shop/aes done 1 5 own", "shop/aes done 2 8 b1", "shop/ed25519 done 1 1 b1"}
 	if got := s.recorded(); !slices.Equal(got, want) {
 		t.Errorf("recorded %q, want %q", got, want)
-	}
-}
-
-// A node of the last release must be able to read the usage log until the level is raised.
-func TestAtLevelOneEachItemHasItsOwnRecord(t *testing.T) {
-	s := newShop(t, transporttest.Serve(t, vaulttest.StartAtLevel(t, 1, "n1")))
-	_, err := s.crypto(s.till).Batch(t.Context(), itemsOf(encrypting("shop/aes", "a"), encrypting("shop/aes", "b")))
-	must(t, err)
-	if got := s.recorded(); !slices.Equal(got, []string{"shop/aes done 1 1", "shop/aes done 1 1"}) {
-		t.Errorf("recorded %q", got)
 	}
 }
 

@@ -3,11 +3,14 @@ package transport_test
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
@@ -77,26 +80,21 @@ func TestACancellationOutlastsAJobsRange(t *testing.T) {
 	s.signedOff(1, 2, 3)
 }
 
-func TestAtLevel5OnlyAJobStopsAtADisputedVersion(t *testing.T) {
-	s := storedAtLevel(t, fsm.FinishedLevel, "aes-256-gcm")
-	reply := s.signOffBelow(s.cancelSecond(), 4)
-	if all := reply.GetSkipped(); len(all) != 1 || all[0].GetVersion() != 2 || !reply.GetStopped() {
-		t.Errorf("the job's reply: %v", reply)
-	}
-	s.signedOff(1)
-	if reply := s.signOffBelow(s.holderOf(fsm.ActionDestroy, "officer"), 4); len(reply.GetSkipped()) != 0 || reply.GetStopped() {
-		t.Errorf("the officer's reply: %v", reply)
-	}
-	s.signedOff(1, 2, 3)
-}
-
 func TestTheRaiseFindsAWithdrawalThatASignOffHasReplaced(t *testing.T) {
-	s := storedAtLevel(t, fsm.FinishedLevel, "aes-256-gcm")
-	s.ok(s.admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
-	s.signOffBelow(s.admin, 3)
-	must(t, s.read(s.app))
+	s := stored{watched: watchedAtLevel(t, fsm.FinishedLevel, "n1")}
+	n, admin := s.c.Node("n1"), s.c.Admin // the request pipeline serves no keys at this level
+	s.c.CreateKey("k", hsm.AES256GCM)
+	sealed, err := n.Crypto.Encrypt(t.Context(), admin, "k", vault.Plaintext{Bytes: []byte("data")})
+	must(t, err)
+	for range 2 {
+		_, _, err = n.Keys.Rotate(t.Context(), admin, vaulttest.Request(), "k", time.Time{}, false)
+		must(t, err)
+	}
+	s.c.Propose(fsm.SignOff{Name: "k", Below: 3})
+	_, err = n.Crypto.Decrypt(t.Context(), admin, "k", vault.Ciphertext{Bytes: sealed.Bytes})
+	must(t, err)
 	s.signedOff(2)
-	s.signOffBelow(s.admin, 3)
+	s.c.Propose(fsm.SignOff{Name: "k", Below: 3})
 	s.signedOff(1, 2)
 
 	s.ok(s.admin.RaiseFeatureLevel(t.Context(), &vaultpb.RaiseFeatureLevelRequest{Level: fsm.KeptLevel}))
@@ -106,94 +104,71 @@ func TestTheRaiseFindsAWithdrawalThatASignOffHasReplaced(t *testing.T) {
 	s.signedOff(2)
 }
 
-func TestAtLevel5ReportsHaveNoLaterFields(t *testing.T) {
-	s := storedAtLevel(t, fsm.FinishedLevel, "aes-256-gcm")
-	s.signOffBelow(s.admin, 2)
-	s.ok(s.app.Rewrap(t.Context(), &vaultpb.RewrapRequest{Name: "k", Ciphertext: s.ciphertext}))
-	s.signedOff()
-	s.change("k", 1, vaultpb.KeyAction_KEY_ACTION_SUSPEND)
-	s.signOffBelow(s.admin, 2)
-	_ = s.read(s.app) // the suspension refuses it
-	s.signedOff()
-}
-
-func atBothLevels(t *testing.T, test func(*testing.T, uint32)) {
-	t.Run("level 5", func(t *testing.T) { test(t, fsm.FinishedLevel) })
-	t.Run("level 6", func(t *testing.T) { test(t, fsm.KeptLevel) })
-}
-
 func TestAJunkCiphertextIsNoUse(t *testing.T) {
-	atBothLevels(t, func(t *testing.T, level uint32) {
-		s := storedAtLevel(t, level, "aes-256-gcm")
-		s.signOffBelow(s.admin, 2)
-		lastUse := s.first().GetLastUsedAt().AsTime()
-		vaulttest.AwaitTick()
-		s.ciphertext[len(s.ciphertext)-1] ^= 1
-		if err := s.read(s.app); kind.Of(err) != kind.NotVerified {
-			t.Fatal(err)
-		}
-		s.signedOff(1)
-		if d := s.first(); !d.GetLastUsedAt().AsTime().Equal(lastUse) {
-			t.Errorf("it was last used at %s, and now: %v", lastUse, d)
-		}
-	})
+	s := newStored(t, "aes-256-gcm")
+	s.signOffBelow(s.admin, 2)
+	lastUse := s.first().GetLastUsedAt().AsTime()
+	vaulttest.AwaitTick()
+	s.ciphertext[len(s.ciphertext)-1] ^= 1
+	if err := s.read(s.app); kind.Of(err) != kind.NotVerified {
+		t.Fatal(err)
+	}
+	s.signedOff(1)
+	if d := s.first(); !d.GetLastUsedAt().AsTime().Equal(lastUse) {
+		t.Errorf("it was last used at %s, and now: %v", lastUse, d)
+	}
 }
 
 func TestAFailedSearchKeepsNothing(t *testing.T) {
-	atBothLevels(t, func(t *testing.T, level uint32) {
-		s := stored{watched: watchedAtLevel(t, level)}
-		s.key("k", "hmac-sha256", "app")
-		s.ok(s.admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
-		s.change("k", 1, vaultpb.KeyAction_KEY_ACTION_SUSPEND)
-		s.signOffBelow(s.admin, 2)
-		junk := &vaultpb.VerifyMacRequest{Name: "k", Data: []byte("m"), Mac: make([]byte, 32)}
-		if _, err := s.admin.VerifyMac(t.Context(), junk); kind.Of(err) != kind.NotVerified {
-			t.Fatal(err)
-		}
-		cause := map[uint32]fsm.FateCause{fsm.FinishedLevel: fsm.BecauseAsked, fsm.KeptLevel: fsm.BecauseSearched}[level]
-		if v := s.versions()[0]; v.SignOff.WithdrawnFor != cause || v.Kept != nil {
-			t.Errorf("the sign-off is %+v, and the version is kept for %+v", v.SignOff, v.Kept)
-		}
-		junk.Version = 1
-		_, _ = s.admin.VerifyMac(t.Context(), junk) // the suspension refuses it
-		if v := s.versions()[0]; (v.Kept != nil) != (level == fsm.KeptLevel) {
-			t.Errorf("after a call that names it, the version is kept for %+v", v.Kept)
-		}
-	})
+	s := stored{watched: newWatched(t)}
+	s.key("k", "hmac-sha256", "app")
+	s.ok(s.admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
+	s.change("k", 1, vaultpb.KeyAction_KEY_ACTION_SUSPEND)
+	s.signOffBelow(s.admin, 2)
+	junk := &vaultpb.VerifyMacRequest{Name: "k", Data: []byte("m"), Mac: make([]byte, 32)}
+	if _, err := s.admin.VerifyMac(t.Context(), junk); kind.Of(err) != kind.NotVerified {
+		t.Fatal(err)
+	}
+	if v := s.versions()[0]; v.SignOff.WithdrawnFor != fsm.BecauseSearched || v.Kept != nil {
+		t.Errorf("the sign-off is %+v, and the version is kept for %+v", v.SignOff, v.Kept)
+	}
+	junk.Version = 1
+	_, _ = s.admin.VerifyMac(t.Context(), junk) // the suspension refuses it
+	if v := s.versions()[0]; v.Kept == nil {
+		t.Errorf("after a call that names it, the version is kept for %+v", v.Kept)
+	}
 }
 
 func TestAVerificationNeitherWithdrawsNorHolds(t *testing.T) {
-	atBothLevels(t, func(t *testing.T, level uint32) {
-		s := stored{watched: watchedAtLevel(t, level)}
-		app := clientAs(s.c, fsm.RoleUser, "app")
-		s.key("k", "ed25519", "app")
-		signed, err := app.Sign(t.Context(), &vaultpb.SignRequest{Name: "k", Data: []byte("m")})
-		must(t, err)
-		verify := func() {
-			for _, version := range []uint32{0, 1} {
-				q := &vaultpb.VerifyRequest{Name: "k", Version: version, Data: []byte("m"), Signature: signed.GetSignature()}
-				s.ok(app.Verify(t.Context(), q))
-				s.ok(app.Batch(t.Context(), itemsOf(q)))
-				q.Data = []byte("another message")
-				if _, err := app.Verify(t.Context(), q); kind.Of(err) != kind.NotVerified {
-					t.Fatal(err)
-				}
+	s := stored{watched: newWatched(t)}
+	app := clientAs(s.c, fsm.RoleUser, "app")
+	s.key("k", "ed25519", "app")
+	signed, err := app.Sign(t.Context(), &vaultpb.SignRequest{Name: "k", Data: []byte("m")})
+	must(t, err)
+	verify := func() {
+		for _, version := range []uint32{0, 1} {
+			q := &vaultpb.VerifyRequest{Name: "k", Version: version, Data: []byte("m"), Signature: signed.GetSignature()}
+			s.ok(app.Verify(t.Context(), q))
+			s.ok(app.Batch(t.Context(), itemsOf(q)))
+			q.Data = []byte("another message")
+			if _, err := app.Verify(t.Context(), q); kind.Of(err) != kind.NotVerified {
+				t.Fatal(err)
 			}
-			s.signedOff(1)
 		}
-		s.ok(s.admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
-		s.signOffBelow(s.admin, 2)
-		verify()
-		must(t, s.ifFinished(vaultpb.KeyAction_KEY_ACTION_DEACTIVATE))
-		must(t, s.ifFinished(vaultpb.KeyAction_KEY_ACTION_DESTROY))
-		verify()
-		if s.versions()[0].DestroyAt.IsZero() {
-			t.Error("the destruction is held")
-		}
-		s.decoy("last", "ed25519", "app")
-		_ = signs(t, app, "last") // its event comes after any that the verifications have raised
-		s.raises("decoy-touched app last")
-	})
+		s.signedOff(1)
+	}
+	s.ok(s.admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
+	s.signOffBelow(s.admin, 2)
+	verify()
+	must(t, s.ifFinished(vaultpb.KeyAction_KEY_ACTION_DEACTIVATE))
+	must(t, s.ifFinished(vaultpb.KeyAction_KEY_ACTION_DESTROY))
+	verify()
+	if s.versions()[0].DestroyAt.IsZero() {
+		t.Error("the destruction is held")
+	}
+	s.decoy("last", "ed25519", "app")
+	_ = signs(t, app, "last") // its event comes after any that the verifications have raised
+	s.raises("decoy-touched app last")
 }
 
 func TestARefusedVerificationWithdrawsNothing(t *testing.T) {

@@ -61,7 +61,7 @@ func TestCheckpointsContinueEachOther(t *testing.T) {
 
 // TestTheLevelIsRaised from the one that the stage's cluster began with, step by step, each once.
 func TestTheLevelIsRaised(t *testing.T) {
-	s := newSolo(t)
+	s := soloAtLevel(t, 1)
 	conn := s.dial(s.ada())
 	defer conn.Close()
 	api := vaultpb.NewClusterClient(conn)

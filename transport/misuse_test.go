@@ -307,17 +307,11 @@ func TestOnlyOverseersWhoDidNotCauseAnEventKnowOfIt(t *testing.T) {
 	}
 }
 
-func TestTheDecoyMarkIsAChangeOfItsOwnAtLevel3(t *testing.T) {
-	t.Parallel()
-	c := transporttest.Serve(t, vaulttest.StartAtLevel(t, 2))
-	w := watched{t, c, c.Client(nil), c.Client(nil)}
+func TestTheDecoyMarkIsAChangeOfItsOwn(t *testing.T) {
+	w := newWatched(t)
 	w.key("k", "ed25519", "app")
 	_, err := w.admin.UpdateKey(t.Context(), &vaultpb.UpdateKeyRequest{Name: "k", Decoy: new(true), Purpose: new("p")})
 	if kind.Of(err) != kind.InvalidArgument {
 		t.Errorf("with another change: %v", err)
-	}
-	_, err = w.admin.UpdateKey(t.Context(), &vaultpb.UpdateKeyRequest{Name: "k", Decoy: new(true)})
-	if !strings.Contains(fmt.Sprint(err), "needs feature level 3") {
-		t.Errorf("at level 2: %v", err)
 	}
 }

@@ -20,11 +20,7 @@ type stored struct {
 }
 
 func newStored(t *testing.T, algorithm string) stored {
-	return storedAtLevel(t, fsm.FeatureLevel, algorithm)
-}
-
-func storedAtLevel(t *testing.T, level uint32, algorithm string) stored {
-	s := stored{watched: watchedAtLevel(t, level, "n1")}
+	s := stored{watched: newWatched(t, "n1")}
 	s.app = clientAs(s.c, fsm.RoleUser, "app")
 	s.key("k", algorithm, "app")
 	sealed, err := s.app.Encrypt(t.Context(), &vaultpb.EncryptRequest{Name: "k", Plaintext: []byte("data")})
@@ -58,11 +54,7 @@ func (s stored) version(n uint32) *vaultpb.VersionDependants {
 }
 
 func TestWhoMaySignOff(t *testing.T) {
-	atBothLevels(t, testWhoMaySignOff)
-}
-
-func testWhoMaySignOff(t *testing.T, level uint32) {
-	s := storedAtLevel(t, level, "aes-256-gcm")
+	s := newStored(t, "aes-256-gcm")
 	below := uint32(2)
 	for _, c := range []struct {
 		who          string
@@ -97,11 +89,10 @@ func testWhoMaySignOff(t *testing.T, level uint32) {
 		}
 		_, err = as.Keys().WithdrawSignOff(t.Context(), "k", 0, "")
 		must(t, err)
-		if level >= fsm.KeptLevel { // that version is kept now, so the next caller needs another
-			s.ok(s.app.Encrypt(t.Context(), &vaultpb.EncryptRequest{Name: "k", Plaintext: []byte("data")}))
-			s.ok(s.admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
-			below++
-		}
+		// That version is kept now, so the next caller needs another.
+		s.ok(s.app.Encrypt(t.Context(), &vaultpb.EncryptRequest{Name: "k", Plaintext: []byte("data")}))
+		s.ok(s.admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "k"}))
+		below++
 	}
 }
 

@@ -43,6 +43,7 @@ import (
 type solo struct {
 	t        testing.TB
 	id       string
+	level    uint32 // at which the cluster begins
 	nodes    *pki.Authority
 	token    *soft.Token
 	replica  *replica.Replica
@@ -58,7 +59,12 @@ type solo struct {
 
 func newSolo(t testing.TB) *solo {
 	t.Helper()
-	s := &solo{t: t, id: uuid.NewString(), log: &syncLog{}}
+	return soloAtLevel(t, fsm.FeatureLevel)
+}
+
+func soloAtLevel(t testing.TB, level uint32) *solo {
+	t.Helper()
+	s := &solo{t: t, level: level, id: uuid.NewString(), log: &syncLog{}}
 	s.nodes = vaulttest.NewAuthority(t, s.id)
 	s.openVault()
 	s.serve()
@@ -106,7 +112,7 @@ func (s *solo) found() {
 	must(s.t, err)
 	n.Certificate = shown.Raw
 	entry, err := fsm.EncodeEntry(fsm.Entry{Actor: fsm.Actor("spiffe://" + s.id + "/node/n1"), Command: fsm.InitCluster{
-		ClusterID: s.id, Dev: true, FeatureLevel: 1, Authority: s.nodes.Certificate.Raw, Node: n,
+		ClusterID: s.id, Dev: true, FeatureLevel: s.level, Authority: s.nodes.Certificate.Raw, Node: n,
 	}}.Stamped(fsm.TimeOf(time.Now())))
 	must(s.t, err)
 	s.apply(entry)

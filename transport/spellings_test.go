@@ -214,8 +214,7 @@ func TestAtLevel1ARestrictionNamesWhatItMissed(t *testing.T) {
 	admin := c.Client(nil)
 	upper, lower := c.person(fsm.RoleForeign, "Kim"), c.person(fsm.RoleForeign, "kim")
 	for key, user := range map[string]string{"upper": "sso/Kim", "lower": "sso/kim"} {
-		_, err := admin.CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: key, Algorithm: "ed25519", Labels: usersAre(user)})
-		must(t, err)
+		c.CreateKey(fsm.KeyName(key), "ed25519", fsm.Label{Name: "users", Value: user})
 	}
 	_, err := admin.StartLockdown(t.Context(), &vaultpb.LockdownRequest{Label: "users=sso/kim", Reason: "left"})
 	if text := fmt.Sprint(err); !strings.Contains(text, "STILL WORK: upper (conclave lockdown start --label users=sso/Kim)") {

@@ -25,62 +25,54 @@ func safeExecution(safe, to string) *vaultpb.SignTransactionRequest {
 	return sending(0, safe, 0, tokenCall("6a761202", to, 9)+fmt.Sprintf(strings.Repeat("%064x", 10), 320, 0, 0, 0, 0, 0, 0, 352, 0, 0))
 }
 
-// warned checks that the caller who opened a request got a warning, and whether its approver gets it.
-func (w treasury) warned(err error, says string, approverToo bool) {
+// warned checks that the caller who opened a request got a warning, and that its approver gets it too.
+func (w treasury) warned(err error, says string) {
 	w.Helper()
 	r, failed := w.approver.GetRequest(w.Context(), &vaultpb.GetRequestRequest{Id: kind.Metadata(err)[kind.MetaRequest]})
 	if failed != nil || !strings.Contains(fmt.Sprint(err), says) {
 		w.Fatalf("the caller got %v, want a request and %q: %v", err, says, failed)
 	}
-	if got := r.GetRequest().GetWarnings(); strings.Contains(fmt.Sprint(got), says) != approverToo {
-		w.Errorf("the approver got %q, want %q: %t", got, says, approverToo)
+	if got := r.GetRequest().GetWarnings(); !strings.Contains(fmt.Sprint(got), says) {
+		w.Errorf("the approver got %q, want %q", got, says)
 	}
 }
 
 func TestWarningsAndTheRescueOfASafe(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts a cluster at each feature level")
+	w := newTreasury(t)
+	rules := treasuryRules("1")
+	setRules := func() error {
+		_, err := w.admin.SetWalletRules(w.Context(), &vaultpb.SetWalletRulesRequest{Name: "hot", Rules: rules})
+		return err
 	}
-	atLevelsWithWallets(t, func(w treasury) {
-		rules := treasuryRules("1")
-		setRules := func() error {
-			_, err := w.admin.SetWalletRules(w.Context(), &vaultpb.SetWalletRulesRequest{Name: "hot", Rules: rules})
-			return err
-		}
-		rules.Rescue = tokenAddress
-		w.warned(setRules(), "the rescue address is the contract or mint of USD", true)
-		created, err := w.admin.CreateWallet(w.Context(), &vaultpb.CreateWalletRequest{Name: "other", Chain: "ethereum", Rules: rules})
-		if !strings.Contains(fmt.Sprint(created.GetWarnings()), "the rescue address is") {
-			w.Errorf("a new wallet: %q, %v", created.GetWarnings(), err)
-		}
-		rules.Rescue, rules.Chains[0].Safes = shopAddress, []string{ownedSafe}
-		w.approves(setRules())
-		must(w, setRules())
+	rules.Rescue = tokenAddress
+	w.warned(setRules(), "the rescue address is the contract or mint of USD")
+	created, err := w.admin.CreateWallet(w.Context(), &vaultpb.CreateWalletRequest{Name: "other", Chain: "ethereum", Rules: rules})
+	if !strings.Contains(fmt.Sprint(created.GetWarnings()), "the rescue address is") {
+		w.Errorf("a new wallet: %q, %v", created.GetWarnings(), err)
+	}
+	rules.Rescue, rules.Chains[0].Safes = shopAddress, []string{ownedSafe}
+	w.approves(setRules())
+	must(w, setRules())
 
-		for range 2 { // the second call finds its request open
-			w.warned(w.sign(sending(0, tokenAddress, 2, "")), "a recipient is the contract or mint of USD", true)
-		}
-		err = w.sign(safeMessage(ownedSafe, shopAddress, 1))
-		w.warned(err, "dataGas and baseGas disagree", w.level >= 4)
-		w.approves(err)
-		if got := walletSigns(w.T, w.admin, safeMessage(ownedSafe, shopAddress, 0)).GetWarnings(); len(got) > 0 {
-			w.Errorf("the corrected message: %q", got)
-		}
+	for range 2 { // the second call finds its request open
+		w.warned(w.sign(sending(0, tokenAddress, 2, "")), "a recipient is the contract or mint of USD")
+	}
+	err = w.sign(safeMessage(ownedSafe, shopAddress, 1))
+	w.warned(err, "dataGas and baseGas disagree")
+	w.approves(err)
+	if got := walletSigns(w.T, w.admin, safeMessage(ownedSafe, shopAddress, 0)).GetWarnings(); len(got) > 0 {
+		w.Errorf("the corrected message: %q", got)
+	}
 
-		w.change("hot", 0, vaultpb.KeyAction_KEY_ACTION_COMPROMISE)
-		for _, r := range []*vaultpb.SignTransactionRequest{
-			safeMessage(ownedSafe, w.address, 0), safeMessage(tokenAddress, shopAddress, 0),
-			safeExecution(ownedSafe, w.address), safeExecution(tokenAddress, shopAddress),
-		} {
-			walletRefuses(w.T, w.admin, r, kind.KeyState, "only transfers to its rescue address")
-		}
-		rescues := []*vaultpb.SignTransactionRequest{safeExecution(ownedSafe, shopAddress)}
-		if w.level >= 3 {
-			rescues = append(rescues, safeMessage(ownedSafe, shopAddress, 0))
-		}
-		for _, r := range rescues {
-			w.approves(w.sign(r))
-			must(w, w.sign(r))
-		}
-	})
+	w.change("hot", 0, vaultpb.KeyAction_KEY_ACTION_COMPROMISE)
+	for _, r := range []*vaultpb.SignTransactionRequest{
+		safeMessage(ownedSafe, w.address, 0), safeMessage(tokenAddress, shopAddress, 0),
+		safeExecution(ownedSafe, w.address), safeExecution(tokenAddress, shopAddress),
+	} {
+		walletRefuses(w.T, w.admin, r, kind.KeyState, "only transfers to its rescue address")
+	}
+	for _, r := range []*vaultpb.SignTransactionRequest{safeExecution(ownedSafe, shopAddress), safeMessage(ownedSafe, shopAddress, 0)} {
+		w.approves(w.sign(r))
+		must(w, w.sign(r))
+	}
 }

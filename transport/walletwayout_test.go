@@ -7,9 +7,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
 // treasury is a cluster with the wallet "hot", whose rescue address is the shop's, and one approver.
@@ -17,7 +15,6 @@ type treasury struct {
 	watched
 	approver *client.Client
 	address  string
-	level    uint32
 }
 
 func treasuryRules(approvalAfter string) *vaultpb.WalletRules {
@@ -26,17 +23,12 @@ func treasuryRules(approvalAfter string) *vaultpb.WalletRules {
 	return r
 }
 
-func atLevelsWithWallets(t *testing.T, test func(treasury)) {
-	for level := uint32(2); level <= fsm.FeatureLevel; level++ {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			t.Parallel()
-			c := transporttest.Serve(t, vaulttest.StartAtLevel(t, level))
-			w := treasury{watched: watched{T: t, c: c, admin: c.Client(nil)}, approver: clientAs(c, fsm.RoleUser, "tara"), level: level}
-			w.ok(w.admin.ChangeGroup(t.Context(), &vaultpb.ChangeGroupRequest{Name: "treasury", Add: []string{"tara"}}))
-			w.address = createWallet(t, w.admin, false, treasuryRules("1")).GetAddress()
-			test(w)
-		})
-	}
+func newTreasury(t *testing.T) treasury {
+	w := treasury{watched: newWatched(t)}
+	w.approver = clientAs(w.c, fsm.RoleUser, "tara")
+	w.ok(w.admin.ChangeGroup(t.Context(), &vaultpb.ChangeGroupRequest{Name: "treasury", Add: []string{"tara"}}))
+	w.address = createWallet(t, w.admin, false, treasuryRules("1")).GetAddress()
+	return w
 }
 
 // approves approves the request that a call has opened, and returns its id.
@@ -57,42 +49,40 @@ func (w treasury) sign(r *vaultpb.SignTransactionRequest) error {
 }
 
 func TestAFullNonceAndASpentUsageLimitStopNoRescue(t *testing.T) {
-	atLevelsWithWallets(t, func(w treasury) {
-		const fills = 64
-		limit := &vaultpb.UseLimit{Operations: fills, Exact: true}
-		w.ok(w.admin.SetBudget(w.Context(), &vaultpb.SetBudgetRequest{Name: "hot", Limit: limit}))
-		for i := range fills {
-			free := sending(0, w.address, 0, "")
-			free.Confirmation = &vaultpb.Confirmation{WithdrawalId: fmt.Sprint("w", i)}
-			must(w, w.sign(free))
-		}
-		walletRefuses(w.T, w.admin, sending(1, shopAddress, 1, ""), kind.Budget, "")
+	w := newTreasury(t)
+	const fills = 64
+	limit := &vaultpb.UseLimit{Operations: fills, Exact: true}
+	w.ok(w.admin.SetBudget(w.Context(), &vaultpb.SetBudgetRequest{Name: "hot", Limit: limit}))
+	for i := range fills {
+		free := sending(0, w.address, 0, "")
+		free.Confirmation = &vaultpb.Confirmation{WithdrawalId: fmt.Sprint("w", i)}
+		must(w, w.sign(free))
+	}
+	walletRefuses(w.T, w.admin, sending(1, shopAddress, 1, ""), kind.Budget, "")
 
-		w.change("hot", 0, vaultpb.KeyAction_KEY_ACTION_COMPROMISE)
-		for _, r := range []*vaultpb.SignTransactionRequest{sending(0, w.address, 0, ""), sending(0, shopAddress, 10, "")} {
-			w.approves(w.sign(r))
-			must(w, w.sign(r))
-			must(w, w.sign(r))
-		}
-		status, err := w.admin.Status(w.Context(), &vaultpb.StatusRequest{})
-		if err != nil || status.GetWallets() != 1 {
-			w.Errorf("the status has %d wallets: %v", status.GetWallets(), err)
-		}
-	})
+	w.change("hot", 0, vaultpb.KeyAction_KEY_ACTION_COMPROMISE)
+	for _, r := range []*vaultpb.SignTransactionRequest{sending(0, w.address, 0, ""), sending(0, shopAddress, 10, "")} {
+		w.approves(w.sign(r))
+		must(w, w.sign(r))
+		must(w, w.sign(r))
+	}
+	status, err := w.admin.Status(w.Context(), &vaultpb.StatusRequest{})
+	if err != nil || status.GetWallets() != 1 {
+		w.Errorf("the status has %d wallets: %v", status.GetWallets(), err)
+	}
 }
 
 func TestAnApprovalIsClosedWhenItsTransferPassesWithoutIt(t *testing.T) {
-	atLevelsWithWallets(t, func(w treasury) {
-		id := w.approves(w.sign(sending(0, shopAddress, 2, "")))
-		loosen := func() error {
-			_, err := w.admin.SetWalletRules(w.Context(), &vaultpb.SetWalletRulesRequest{Name: "hot", Rules: treasuryRules("3")})
-			return err
-		}
-		w.approves(loosen())
-		must(w, loosen())
-		must(w, w.sign(sending(0, shopAddress, 2, "")))
-		if err := w.sign(sending(1, shopAddress, 2, "")); kind.Of(err) != kind.NeedsApproval || kind.Metadata(err)[kind.MetaRequest] == id {
-			w.Errorf("a second payment: %v", err)
-		}
-	})
+	w := newTreasury(t)
+	id := w.approves(w.sign(sending(0, shopAddress, 2, "")))
+	loosen := func() error {
+		_, err := w.admin.SetWalletRules(w.Context(), &vaultpb.SetWalletRulesRequest{Name: "hot", Rules: treasuryRules("3")})
+		return err
+	}
+	w.approves(loosen())
+	must(w, loosen())
+	must(w, w.sign(sending(0, shopAddress, 2, "")))
+	if err := w.sign(sending(1, shopAddress, 2, "")); kind.Of(err) != kind.NeedsApproval || kind.Metadata(err)[kind.MetaRequest] == id {
+		w.Errorf("a second payment: %v", err)
+	}
 }

@@ -134,7 +134,7 @@ func (cr *Crypto) encrypt(ctx context.Context, req guard.Request, in Plaintext) 
 			out.Bytes, err = cr.encryptDerived(ctx, k, s, in)
 			return err
 		}
-		longNonce, err := cr.usesLongNonce(ctx, in)
+		longNonce, err := cr.usesLongNonce(in)
 		if err != nil {
 			return err
 		}

@@ -30,7 +30,7 @@ type Exported struct {
 	Algorithm hsm.Algorithm `cbor:"algorithm"`
 	Wrapped   []byte        `cbor:"wrapped"`
 	Index     uint64        `cbor:"index"`              // of a state that has the export in its log
-	Unpadded  bool          `cbor:"unpadded,omitempty"` // nothing follows the key; release 0.4 never says so
+	Unpadded  bool          `cbor:"unpadded,omitempty"` // nothing follows the key; nodes of 0.7 and 1.0.0-rc.1 warn without it
 	Warnings  []string      `cbor:"-"`
 }
 
@@ -47,7 +47,6 @@ type exportQuery struct {
 	Address string `cbor:"address,omitempty"`
 	CallID  string `cbor:"call_id,omitempty"`
 
-	// These are empty below fsm.CloudExportLevel, because an older node would ignore them.
 	Form        hsm.Form  `cbor:"form,omitempty"` // empty: implied by the recipient's key
 	Cloud       fsm.Cloud `cbor:"cloud,omitempty"`
 	Destination string    `cbor:"destination,omitempty"`
@@ -66,10 +65,6 @@ func (ks *Keys) Export(ctx context.Context, c policy.Principal, id fsm.RequestID
 	q := exportQuery{Caller: c, RequestID: id, Name: e.Name, Version: e.Version, Recipient: e.Recipient.PublicKey()}
 	if form := e.Recipient.Form(); form != "" && !form.IsDefault() || e.Cloud != "" || e.Destination != "" {
 		q.Form, q.Cloud, q.Destination = form, e.Cloud, e.Destination
-		err := ks.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(fsm.CloudExportLevel, "an export for a cloud") })
-		if err != nil {
-			return Exported{}, err
-		}
 	}
 	call := usage.CallOf(ctx)
 	q.Door, q.Address, q.CallID = call.Door, call.Address, call.RequestID
@@ -83,9 +78,6 @@ func (ks *Keys) Export(ctx context.Context, c policy.Principal, id fsm.RequestID
 	if n, _ := ks.plane.State().Node(out.Node); hsm.PadsExports(n.Device.HSM, out.Algorithm) {
 		out.Warnings = []string{fmt.Sprintf("SoftHSM on node %s may have appended up to 7 zero bytes to the key, which a "+
 			"strict DER parser refuses; a node with the soft token exports it without them", n.ID)}
-	} else if !out.Unpadded && hsm.MayBePadded(out.Algorithm) {
-		out.Warnings = []string{fmt.Sprintf("node %s runs an older release: if SoftHSM has ever wrapped the key, up to 7 "+
-			"zero bytes may follow it, which a strict DER parser refuses; upgrade the node, and export again", out.Node)}
 	}
 	return out, nil
 }

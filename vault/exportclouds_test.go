@@ -1,7 +1,6 @@
 package vault_test
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"crypto/rsa"
@@ -18,7 +17,6 @@ import (
 	"github.com/conclave-vault/conclave/hsm/keyuse"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
-	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/uses"
@@ -81,20 +79,6 @@ func TestADeviceThatLacksAFormAsksAnotherNode(t *testing.T) {
 	}
 }
 
-// An older node that is asked to export would ignore the form, and wrap in another one.
-func TestTheCloudsFormsNeedLevel3(t *testing.T) {
-	w := cluster{vaulttest.StartAtLevel(t, 2, "n1"), t}
-	n := w.Node("n1")
-	w.createExportable(n, "pan", hsm.HMACSHA256)
-	public := &rsa.PublicKey{N: new(big.Int).SetBit(big.NewInt(1), 3071, 1), E: 65537}
-	for form, refused := range map[hsm.Form]bool{hsm.FormRSA: false, hsm.FormRSASHA1: true, hsm.FormOAEP: true} {
-		_, err := n.Keys.Export(t.Context(), w.Admin, vaulttest.Request(), vault.Export{Name: "pan", Recipient: w.recipientIn(form, public)})
-		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "needs feature level 3") {
-			t.Errorf("%s: %v", form, err)
-		}
-	}
-}
-
 // rejectsMaterial is a token that does not accept a key that others do.
 type rejectsMaterial struct{ keyuse.Port }
 
@@ -102,34 +86,21 @@ func (rejectsMaterial) Export(context.Context, hsm.WrappedKey, hsm.Recipient) ([
 	return nil, hsm.ErrMaterial
 }
 
-// olderExporters are peers whose answers do not say that the padding was removed.
-type olderExporters struct{ control.Peers }
-
-func (p olderExporters) Call(ctx context.Context, to fsm.NodeID, kind string, payload []byte) ([]byte, error) {
-	answer, err := p.Peers.Call(ctx, to, kind, payload)
-	return bytes.ReplaceAll(answer, []byte("unpadded"), []byte("whatever")), err
-}
-
 func TestAnExportPassesNodesThatRejectTheKey(t *testing.T) {
 	w := cluster{vaulttest.Found(t), t}
-	w.Alter = func(c *vault.Config) {
-		if c.Keys = guard.KeysOf(rejectsMaterial{c.Token.(keyuse.Port)}); c.Node == "n3" {
-			c.Peers = olderExporters{c.Peers}
-		}
-	}
-	n2, n3 := w.Join("n2"), w.Join("n3")
+	w.Alter = func(c *vault.Config) { c.Keys = guard.KeysOf(rejectsMaterial{c.Token.(keyuse.Port)}) }
+	n2 := w.Join("n2")
+	w.Join("n3")
 	w.Genesis()
 	w.Unseal()
 	w.createExportable(n2, "odd", hsm.ECDSAP256)
 	public := &rsa.PublicKey{N: new(big.Int).SetBit(big.NewInt(1), 3071, 1), E: 65537}
 	export := vault.Export{Name: "odd", Recipient: w.recipientIn(hsm.FormRSA, public)}
-	for warnings, n := range []*vaulttest.Node{n2, n3} {
-		out, err := n.Keys.Export(t.Context(), w.Admin, vaulttest.Request(), export)
-		if err != nil || out.Node != "n1" || len(out.Warnings) != warnings {
-			t.Errorf("exported by %q with %q, want %d warnings: %v", out.Node, out.Warnings, warnings, err)
-		}
+	out, err := n2.Keys.Export(t.Context(), w.Admin, vaulttest.Request(), export)
+	if err != nil || out.Node != "n1" || len(out.Warnings) > 0 {
+		t.Errorf("exported by %q with %q: %v", out.Node, out.Warnings, err)
 	}
-	_, err := n2.Members.ChangeNode(t.Context(), w.Admin, vaulttest.Request(), members.NodeChange{Node: "n1", Action: members.NodeDrain})
+	_, err = n2.Members.ChangeNode(t.Context(), w.Admin, vaulttest.Request(), members.NodeChange{Node: "n1", Action: members.NodeDrain})
 	w.must(err)
 	_, err = n2.Keys.Export(t.Context(), w.Admin, vaulttest.Request(), export)
 	if !errors.Is(err, hsm.ErrMaterial) || !strings.Contains(err.Error(), "node n3: key odd version 1") {

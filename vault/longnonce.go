@@ -4,15 +4,13 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/guard"
 )
 
-// usesLongNonce reports whether this node's HSM encrypts with 16-byte nonces. It returns an error in the two cases where such a ciphertext
-// could not be decrypted later. A bare ciphertext has no header in which to record the nonce's length. And in a cluster at feature level 1,
-// some nodes may not understand the header that records it.
-func (cr *Crypto) usesLongNonce(ctx context.Context, in Plaintext) (bool, error) {
+// usesLongNonce reports whether this node's HSM encrypts with 16-byte nonces. It refuses a bare ciphertext on such an HSM. That ciphertext
+// could not be decrypted later, because it has no header in which to record the nonce's length.
+func (cr *Crypto) usesLongNonce(in Plaintext) (bool, error) {
 	if !cr.gcm.LongNonce {
 		return false, nil
 	}
@@ -20,8 +18,7 @@ func (cr *Crypto) usesLongNonce(ctx context.Context, in Plaintext) (bool, error)
 		return true, fmt.Errorf("%w: the HSM of node %s generates 16-byte IVs, and a bare ciphertext needs 12 bytes; "+
 			"use Conclave's format (in Vault's API, pass a context), or encrypt on another node", hsm.ErrUnsupported, cr.node)
 	}
-	what := "encrypting on node " + string(cr.node) + ", whose HSM generates 16-byte IVs,"
-	return true, cr.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(fsm.LongNonceLevel, what) })
+	return true, nil
 }
 
 // decrypt decrypts body, which is the part of a ciphertext that follows the header h.

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
@@ -21,8 +20,8 @@ func (l longNonces) Info() hsm.Info {
 	return info
 }
 
-func TestLongNoncesNeedAHeaderAndLevel2(t *testing.T) {
-	w := cluster{vaulttest.StartAtLevel(t, 1, "n1"), t}
+func TestLongNoncesNeedAHeader(t *testing.T) {
+	w := cluster{vaulttest.Start(t, "n1"), t}
 	w.Alter = func(cfg *vault.Config) { cfg.Token = longNonces{cfg.Token} }
 	w.Join("n2")
 	w.Enrol()
@@ -30,12 +29,7 @@ func TestLongNoncesNeedAHeaderAndLevel2(t *testing.T) {
 	n1, n2, hello := w.Node("n1"), w.Node("n2"), vault.Plaintext{Bytes: []byte("hello")}
 	w.create(n1, "box", hsm.AES256GCM)
 
-	_, err := n2.Crypto.Encrypt(t.Context(), w.Admin, "box", hello)
-	r, refused := errors.AsType[*control.Refused](err)
-	if !refused || r.Code != fsm.CodeUnsupported || !strings.Contains(r.Message, "16-byte IVs, needs feature level 2") {
-		t.Errorf("encrypting at level 1: %v", err)
-	}
-	_, err = n2.Crypto.Encrypt(t.Context(), w.Admin, "box", vault.Plaintext{Bare: &vault.Bare{}})
+	_, err := n2.Crypto.Encrypt(t.Context(), w.Admin, "box", vault.Plaintext{Bare: &vault.Bare{}})
 	if !errors.Is(err, hsm.ErrUnsupported) || !strings.Contains(err.Error(), "bare ciphertext") {
 		t.Errorf("a bare ciphertext: %v", err)
 	}

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/wallet"
 )
@@ -24,7 +22,7 @@ func (ks *Keys) CreateWallet(
 	spec, algorithm, invalid := spec.Normal(imports)
 	n.Algorithm, n.Labels = algorithm, sorted(ks.plane.State().NormalLabels(n.Labels))
 	// A refusal for missing rights takes precedence over the other errors. All checks come before the import, which uses up the import key.
-	err := cmp.Or(ks.mayName(ctx, c, action, n), invalid, ks.checkChainLevel(spec.Chain))
+	err := cmp.Or(ks.mayName(ctx, c, action, n), invalid)
 	if err != nil {
 		return fsm.Result{}, err
 	}
@@ -46,14 +44,4 @@ func (ks *Keys) CreateWallet(
 		cmd = fsm.ImportKey{Key: create, ImportKey: made.From}
 	}
 	return ks.plane.Write(ctx, c, id, []any{n, spec, w.ImportKey, sha256.Sum256(w.Bytes)}, cmd)
-}
-
-// checkChainLevel refuses a wallet for a blockchain that needs a higher feature level, with an error that names the level. The state
-// machine cannot give that error, because it must answer exactly as older releases do, and they do not know the blockchain. The minimum
-// level for wallets in general is checked later, with the command.
-func (ks *Keys) checkChainLevel(f fsm.Family) error {
-	if s := ks.plane.State(); !slices.Contains(fsm.Families(s.FeatureLevel()), f) {
-		return control.Refusal(s.Requires(f.Level(), "a wallet for "+string(f)))
-	}
-	return nil
 }

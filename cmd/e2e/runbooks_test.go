@@ -7,13 +7,11 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/e2e/releases"
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
-	"github.com/conclave-vault/conclave/fsm"
 )
 
 // TestRunbooks plays what operators do on bad days, on one cluster: an upgrade and the way back, a datacenter that burns, a machine that is replaced.
@@ -64,10 +62,10 @@ func swap(command []string, was, is string) []string {
 	return command
 }
 
-// released forms a cluster with the latest release that leaves a level to raise, and returns its program too.
+// released forms a cluster with the latest release, and returns its program too.
 func released(t *testing.T) (*ownCluster, string) {
 	t.Helper()
-	old, err := releases.NewestBelow(fsm.FeatureLevel).Program(t.Context())
+	old, err := releases.Newest().Program(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,11 +107,10 @@ func (c *ownCluster) install(t *testing.T, n *member, release string) {
 	})
 }
 
-// upgraded plays the page on upgrades: node by node, once back, and up again; then the level is raised, and the old release stops.
+// upgraded plays the page on upgrades: node by node, once back, and up again.
 func (c *ownCluster) upgraded(t *testing.T, old string) {
 	t.Helper()
 	first := c.nodes[0]
-	b := manualtest.Excerpt(t, "upgrade.md", "level show", "")
 	upgrade := func(n *member) {
 		c.install(t, n, program)
 		c.signsEverywhere(t)
@@ -124,23 +121,6 @@ func (c *ownCluster) upgraded(t *testing.T, old string) {
 	for _, n := range c.nodes {
 		upgrade(n)
 	}
-	c.admin.ok(t, b.Args("level show")...)
-	c.admin.ok(t, b.Args("level raise")...)
-
-	c.stop(t, first)
-	first.program = old
-	c.start(t, first)
-	if code, err := c.servers[first.id].Wait(30 * time.Second); err != nil || code == 0 {
-		t.Errorf("the old release at the new level: exit %d, %v", code, err)
-	}
-	if log, err := os.ReadFile(filepath.Join(first.dir, "server.log")); err != nil || !strings.Contains(string(log), "upgrade this node") {
-		t.Errorf("the old release at the new level does not say what to do: %v", err)
-	}
-	first.program = program
-	c.start(t, first)
-	c.back(t)
-	c.unseal(t, "alice", "bob")
-	c.signsEverywhere(t)
 }
 
 // fingerprints are of a node's keys, as people read them.

@@ -159,7 +159,7 @@ func (s keysServer) SetKeyClass(ctx context.Context, r *vaultpb.SetKeyClassReque
 // CheckKeyChange implements vaultpb.KeysServer.
 func (s keysServer) CheckKeyChange(ctx context.Context, r *vaultpb.ChangeKeyRequest) (*vaultpb.CheckKeyChangeReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.CheckKeyChangeReply, error) {
-		tried, err := s.vault.Keys.Check(ctx, c, s.change(r))
+		tried, err := s.vault.Keys.Check(ctx, c, changeFromPB(r))
 		if tried.Refused != nil || err != nil {
 			return &vaultpb.CheckKeyChangeReply{Refused: fmt.Sprint(tried.Refused), NeedsOverride: tried.NeedsOverride, Index: tried.Index}, err
 		}
@@ -170,7 +170,7 @@ func (s keysServer) CheckKeyChange(ctx context.Context, r *vaultpb.ChangeKeyRequ
 // ChangeKey implements vaultpb.KeysServer.
 func (s keysServer) ChangeKey(ctx context.Context, r *vaultpb.ChangeKeyRequest) (*vaultpb.KeyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.KeyReply, error) {
-		k, index, err := s.vault.Keys.Order(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(r.GetName()), s.change(r))
+		k, index, err := s.vault.Keys.Order(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(r.GetName()), changeFromPB(r))
 		reply, err := s.keyReply(k, index, err)
 		if err == nil {
 			reply.SamePrivateKey = s.vault.Keys.Twins(c, k)

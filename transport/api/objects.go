@@ -107,7 +107,7 @@ func (s objectsServer) UpdateObject(ctx context.Context, r *vaultpb.UpdateObject
 func (s objectsServer) DestroyObject(ctx context.Context, r *vaultpb.ChangeObjectRequest) (*vaultpb.ObjectReply, error) {
 	return s.change(ctx, r, func(name fsm.KeyName) fsm.Command {
 		if r.GetHide() {
-			return s.vault.Control.State().BuildHideCommand(name, r.GetReason())
+			return fsm.DestroyObject{Name: name, Hide: true, Reason: r.GetReason()}
 		}
 		return fsm.DestroyObject{Name: name}
 	})

@@ -39,13 +39,6 @@ func (s keysServer) WithdrawSignOff(ctx context.Context, r *vaultpb.WithdrawSign
 	})
 }
 
-// change drops unless_kept below the level that has kept versions, so that a job can set it on any cluster.
-func (s keysServer) change(r *vaultpb.ChangeKeyRequest) fsm.ChangeKey {
-	cmd := changeFromPB(r)
-	cmd.UnlessKept = cmd.UnlessKept && s.vault.Control.State().FeatureLevel() >= fsm.KeptLevel
-	return cmd
-}
-
 func skippedToPB(s fsm.Skipped) *vaultpb.SkippedVersion {
 	return &vaultpb.SkippedVersion{Version: uint32(s.Version), Cause: string(s.Cause), At: stamp(s.At)}
 }

@@ -211,7 +211,7 @@ func TestAMoveUnderAGrantOfSignOffSaysThatItNeedsApproval(t *testing.T) {
 
 func TestAStoppedKeyAgreementCanBeReopened(t *testing.T) {
 	c := transporttest.Serve(t, vaulttest.StartAtLevel(t, fsm.KeptLevel-1, "n1"))
-	create(t, c.Client(nil), "k", "ecdh-p256")
+	c.CreateKey("k", "ecdh-p256")
 	c.Propose(fsm.ChangeKey{Name: "k", Action: fsm.ActionDeactivate, Reason: "old"})
 	must(c.Client(nil).RaiseFeatureLevel(t.Context(), &vaultpb.RaiseFeatureLevelRequest{Level: fsm.KeptLevel}))
 	v := loggedIn(t, c, c.AdminCertificate).get("key?name=k").says("ended key agreement").follow("Reopen version 1…")

@@ -10,9 +10,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kmip/ttlv"
-	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
 func parameters(mode uint32, more ...ttlv.Item) ttlv.Item {
@@ -227,15 +225,4 @@ func TestTheStateStopsEncryptAndDecrypt(t *testing.T) {
 
 	c.ok(c.admin.CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: "kmip/app/plain", Algorithm: "aes-256-gcm"}))
 	p.fails(ttlv.ItemNotFound, ttlv.OpEncrypt, uid("kmip/app/plain"), cbc, hello)
-}
-
-func TestEncryptNeedsLevel3(t *testing.T) {
-	served := transporttest.Serve(t, vaulttest.StartAtLevel(t, 2))
-	c := cluster{served, t, served.Client(nil)}
-	certificate := c.Issue(fsm.RoleUser, "app", time.Hour, 0)
-	c.grant("app", "kmip/app", "user", "kmip-create", "kmip-update")
-	p := c.dial("n1", certificate)
-	if got := p.fails(ttlv.FeatureNotSupported, ttlv.OpEncrypt, uid(p.activated(p.create())), gcm, hello); !strings.Contains(got, "level 3") {
-		t.Error(got)
-	}
 }

@@ -15,7 +15,7 @@ import (
 const maxMissed = 20
 
 // StartLockdown starts a lockdown. At feature level 1 it cannot reach keys that have the name in another spelling:
-// it then stays in force for the others, and the error names the keys that it missed.
+// it then stays in force for the others, and the error names the keys that it missed. Lockdowns must work before the level is raised.
 func (p *Plane) StartLockdown(ctx context.Context, c policy.Principal, id fsm.RequestID, start fsm.StartLockdown) (fsm.Result, error) {
 	s, err := p.CurrentFor(ctx, c, fsm.ActionOf(start), p.State().Concerned(start))
 	if err != nil {

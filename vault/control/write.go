@@ -76,7 +76,7 @@ func (p *Plane) authorizedEntry(ctx context.Context, c policy.Principal, id fsm.
 	if err != nil { // of all that can be asked, only such times have no text
 		return fsm.Entry{}, fmt.Errorf("%w: a time in the request is not between the years 0 and 9999", ErrInvalid)
 	}
-	e := fsm.Entry{Command: p.State().WithLogValues(cmd), Actor: c.ID, Credential: c.Credential, RequestID: id, RequestHash: hash}
+	e := fsm.Entry{Command: fsm.WithLogValues(cmd), Actor: c.ID, Credential: c.Credential, RequestID: id, RequestHash: hash}
 	return e, p.Room.admit(e)
 }
 

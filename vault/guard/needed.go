@@ -15,6 +15,7 @@ import (
 func (t *tally) noteUse(s *fsm.State, op fsm.Action, who fsm.Actor, chosen *fsm.Key, sel *Selected, at fsm.Time) {
 	k, v := sel.Key, sel.Version
 	newest := int(v.Version) == len(k.Versions)
+	// The cluster uses its own keys and signs CRLs at every feature level, and must not report what its level cannot store.
 	if (newest && v.State == fsm.StateActive) || s.FeatureLevel() < fsm.FinishedLevel {
 		t.note(int64(at))
 		return
@@ -82,7 +83,7 @@ func (t *tally) hasWriteAfterRewrap(s *fsm.State, id accountID) bool {
 // An encryption shows this, because only the private key can decrypt the result. A verification does not, because it still works after the
 // private key is destroyed.
 func (g *Guard) notePublicKeyUse(op fsm.Action, who fsm.Actor, sel Selected) {
-	if s := g.cfg.State(); s.FeatureLevel() >= fsm.FinishedLevel && s.NeedsActiveVersion(op) {
+	if s := g.cfg.State(); s.NeedsActiveVersion(op) {
 		g.ledger.of(s, op, sel).tally.noteUse(s, op, who, sel.Key, &sel, fsm.TimeOf(g.cfg.Uses.Now()))
 	}
 }
@@ -114,6 +115,7 @@ func (l *ledger) applyRecoveredUses(s *fsm.State, id accountID, t *tally) {
 		}
 	}
 	k := s.KeyRecordByID(id.key)
+	// The usage log may have the calls that an earlier release served, and the cluster's level may be too low to report them as writes.
 	if s.FeatureLevel() < fsm.FinishedLevel || k == nil || k.ReplacedAt(id.version).IsZero() {
 		return
 	}

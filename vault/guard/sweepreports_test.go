@@ -155,7 +155,6 @@ func TestWhichUsesOfAPublicKeyAreReported(t *testing.T) {
 		signedOff, use, write bool
 	}{
 		"an encryption":                   {level: fsm.FeatureLevel, op: fsm.OpEncryptPublic, use: true, write: true},
-		"an encryption at level 4":        {level: 4, op: fsm.OpEncryptPublic},
 		"a verification":                  {level: fsm.FeatureLevel, op: fsm.OpVerify},
 		"a verification after a sign-off": {level: 5, op: fsm.OpVerify, signedOff: true},
 	} {

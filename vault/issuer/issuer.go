@@ -232,12 +232,6 @@ func (k *Keeper) SetTemplate(ctx context.Context, c policy.Principal, id fsm.Req
 	if t, err = NormalTemplate(t, i.Record.Issues, i.longest()); err != nil {
 		return Issuer{}, err
 	}
-	if i.Record.Issues == fsm.IssuesX509 && newerNames(t) {
-		const what = "a template with a repeated or uncommon subject attribute, or a pattern for upn:, subject:, dn:, rid: or other:,"
-		if err := k.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(fsm.TemplateNamesLevel, what) }); err != nil {
-			return Issuer{}, err
-		}
-	}
 	return k.change(ctx, c, id, name, fsm.SetTemplate{Key: name, Template: t})
 }
 

@@ -73,9 +73,6 @@ func (k *Keeper) Check(ctx context.Context, c policy.Principal, p Plan) (index u
 
 // checkImport takes the public key of the planned version from the chain.
 func (i Issuer) checkImport(text string, now time.Time) error {
-	if err := control.Refusal(i.State.AdmitsImportedCA()); err != nil {
-		return err
-	}
 	all, err := readPEM(text)
 	if err != nil {
 		return err

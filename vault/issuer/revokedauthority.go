@@ -152,6 +152,7 @@ func (i Issuer) unrecordedChains(name fsm.KeyName, now fsm.Time) (n int) {
 }
 
 // canReturn reports whether a revocation has stopped a CA, and the cluster's level lets the CA move to another certificate.
+// Certificates can be revoked at every level, and the previous release can serve the cluster again until the level is raised.
 func canReturn(s *fsm.State, name fsm.KeyName, revoked *fsm.Issued) bool {
 	signing, has := s.Issuers().Signing(name)
 	if !has || s.FeatureLevel() >= fsm.GenerationsLevel || !revoked.EndsKey() {

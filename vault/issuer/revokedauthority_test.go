@@ -29,6 +29,33 @@ func TestARevocationNamesTheOtherCertificatesOfACA(t *testing.T) {
 	}
 }
 
+func TestBelowLevel6ARevocationWarnsThatTheCACanReturn(t *testing.T) {
+	for _, level := range []uint32{fsm.GenerationsLevel - 1, fsm.GenerationsLevel} {
+		c := vaulttest.StartAtLevel(t, level)
+		p := pki{Cluster: c, t: t, ctx: t.Context(), n1: c.Node("n1").Issuers, n2: c.Node("n1").Issuers}
+		p.must(nil, p.authority("root", issuer.Authority{Issuer: "root", PathLength: 1}))
+		p.must(nil, p.authority("ca", issuer.Authority{Issuer: "root"}))
+		warnsOfReturn := func(certificate *x509.Certificate) bool {
+			return strings.Contains(p.revoke(p.Admin, "root", certificate, "").Warning, "can make it issue again")
+		}
+		issuing := func() *x509.Certificate {
+			chain, _ := c.Node("n1").Control.State().Issuers().Signing("ca")
+			certificate, err := x509.ParseCertificate(chain.Certificates[0])
+			p.must(nil, err)
+			return certificate
+		}
+		old := issuing()
+		p.replace("ca", 0)
+		p.replace("ca", 0)
+		if warnsOfReturn(old) {
+			t.Errorf("level %d warns for an old version", level)
+		}
+		if warns := warnsOfReturn(issuing()); warns != (level < fsm.GenerationsLevel) {
+			t.Errorf("level %d, the issuing version: warns is %t", level, warns)
+		}
+	}
+}
+
 func TestAnExternalKeyIsKnownByItsSubjectOrItsKey(t *testing.T) {
 	p := newPKI(t)
 	sign := func(key issuer.Subject, name string) *x509.Certificate {

@@ -42,22 +42,6 @@ func caSubject(parts []fsm.Label) ([]byte, error) {
 	return certname.Encode(all)
 }
 
-// newerNames reports whether a template has names that feature level 1 cannot read.
-func newerNames(t fsm.Template) bool {
-	unused := []string{"O", "OU", "C", "ST", "L"}
-	for _, l := range t.Fixed {
-		at := slices.Index(unused, l.Name)
-		if at < 0 {
-			return true
-		}
-		unused = slices.Delete(unused, at, at+1)
-	}
-	return slices.ContainsFunc(t.Names, func(pattern string) bool {
-		kind, _, _ := strings.Cut(pattern, ":")
-		return !slices.Contains([]string{"dns", "ip", "email", "uri", "cn"}, kind)
-	})
-}
-
 // requested returns the names in a request.
 func requested(r *x509.CertificateRequest) (certname.Requested, error) {
 	found, err := certname.InRequest(r)

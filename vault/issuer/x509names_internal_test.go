@@ -75,14 +75,6 @@ func TestNoNameOfARequestIsDroppedSilently(t *testing.T) {
 	}
 }
 
-func TestNewKindsOfTemplateNeedLevel2(t *testing.T) {
-	o := fsm.Label{Name: "O", Value: "Example"}
-	if newerNames(fsm.Template{Names: []string{"dns:a"}, Fixed: []fsm.Label{o}}) || !newerNames(fsm.Template{Fixed: []fsm.Label{o, o}}) ||
-		!newerNames(fsm.Template{Names: []string{"upn:*@a"}}) {
-		t.Error("only a template that a released node reads belongs to level 1")
-	}
-}
-
 func FuzzAnOCSPRequestIsBounded(f *testing.F) {
 	hash := "\x04\x14" + strings.Repeat("a", 20)
 	f.Add([]byte("\x30\x42\x30\x40\x30\x3e\x30\x3c\x30\x3a\x30\x09\x06\x05\x2b\x0e\x03\x02\x1a\x05\x00" + hash + hash + "\x02\x01\x07"))

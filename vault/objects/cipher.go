@@ -119,10 +119,6 @@ func (o *Store) warnOfCBC(k *fsm.Key, c policy.Principal) {
 // findSuited refuses an unsuitable object before the guard spends a use or an approval on it. It asks the leader first, because the
 // client may just have activated the object through another node.
 func (o *Store) findSuited(ctx context.Context, req guard.Request, ref string) (*fsm.Key, error) {
-	action := req.Op.Deed()
-	if err := o.cfg.Control.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Requires(action.Level(), string(req.Op)) }); err != nil {
-		return nil, err
-	}
 	k, err := o.find(ctx, req.Caller, ref)
 	if err != nil || suits(k, req.Op, o.Now()) == nil {
 		return k, err

@@ -93,12 +93,9 @@ func (o *Store) Rename(ctx context.Context, c policy.Principal, id fsm.RequestID
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
-	asked := fsm.RenameObject{Name: k.Name, To: to, Reason: reason}
-	command, r := asked.AtLevel(o.cfg.Control.State())
-	if err := control.Refusal(r); err != nil {
-		return fsm.Key{}, 0, err
-	}
-	if r, err = o.cfg.Control.Write(ctx, c, id, asked, command); err != nil {
+	rename := fsm.RenameObject{Name: k.Name, To: to, Reason: reason}
+	r, err := o.cfg.Control.Write(ctx, c, id, rename, rename)
+	if err != nil {
 		return fsm.Key{}, 0, err
 	}
 	return o.cfg.Written(ctx, k.Name, r)

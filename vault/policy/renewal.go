@@ -112,9 +112,7 @@ func renewalObstacle(s *fsm.State, k *fsm.Key, at, now fsm.Time) string {
 		return fmt.Sprintf("%v; to take the order over: %s", err, suggest.Command("conclave ca create %s --auto-renew", k.Name))
 	case !s.Permit(fsm.OpIssue, k, *k.VersionRecord(order.Version), "").Allowed:
 		return fmt.Sprintf("%v; see %s", err, suggest.Command("conclave key show %s", k.Name))
-	case s.Admits(fsm.SetIssuer{PublishFor: 1}).Code == fsm.CodeOK:
-		return fmt.Sprintf("%v; %s%s", err, manual,
-			suggest.Command("conclave ca create %s --parent %s --publish-before 2d", k.Name, order.Parent))
 	}
-	return fmt.Sprintf("%v; %s%s", err, manual, suggest.Command("conclave ca create %s --parent %s", k.Name, order.Parent))
+	return fmt.Sprintf("%v; %s%s", err, manual,
+		suggest.Command("conclave ca create %s --parent %s --publish-before 2d", k.Name, order.Parent))
 }

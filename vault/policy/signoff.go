@@ -44,13 +44,3 @@ func SignOffGrant(s *fsm.State, p Principal, k *fsm.Key) string {
 	}
 	return id
 }
-
-// ReliesOnSignOff reports whether a caller depends on a sign-off grant to sign off a key's versions. That is so if they have such a grant,
-// and either may not destroy the key or would need approvals to destroy it.
-func ReliesOnSignOff(s *fsm.State, p Principal, k *fsm.Key) bool {
-	if SignOffGrant(s, p, k) == "" {
-		return false
-	}
-	approvals := s.Approvals().For(fsm.ActionDestroy.Deed(), s.Classes().Record(k.Class))
-	return len(approvals) > 0 || Authorize(s, p, fsm.ActionDestroy, s.OfKey(k.Name)) != nil
-}

@@ -43,7 +43,7 @@ func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.Re
 	var out SignedOff
 	if k := s.KeyRecord(cmd.Name); k != nil && cmd.Version == 0 {
 		cmd.Grant = policy.SignOffGrant(s, c, k)
-		if first, stops := firstVersionToSkip(s, c, k, cmd.Below); stops {
+		if first, stops := firstVersionToSkip(s, k, cmd.Below); stops {
 			cmd.Below = first.Version
 			out.Skipped = []fsm.Skipped{first}
 			out.Stopped = true
@@ -74,26 +74,20 @@ func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.Re
 
 // firstVersionToSkip decides whether a sign-off of all versions below a number must stop early. If so, it returns the first version that
 // the sign-off must not cover.
-func firstVersionToSkip(s *fsm.State, c policy.Principal, k *fsm.Key, below fsm.Version) (first fsm.Skipped, stops bool) {
+func firstVersionToSkip(s *fsm.State, k *fsm.Key, below fsm.Version) (first fsm.Skipped, stops bool) {
 	if below > k.Primary { // Apply refuses such a range, and shortening it would hide the caller's mistake
 		return fsm.Skipped{}, false
-	}
-	// Below fsm.KeptLevel, a single version cannot be signed off by its number. An officer must therefore be able to overrule the evidence
-	// of use with a range, which stops only for a caller who relies on a sign-off grant.
-	if first, stops = s.Schedule().FirstStillNeededVersion(k, below); stops {
-		return first, policy.ReliesOnSignOff(s, c, k)
 	}
 	return s.Schedule().FirstHeldVersion(k, below)
 }
 
-// stateWithLatestUses makes the nodes report their latest uses of the key, and returns a state that includes them. It does so only if
-// this node decides which versions the sign-off covers: in a dry run, or below fsm.KeptLevel. Otherwise the leader collects the
-// uses, and s is returned unchanged.
+// stateWithLatestUses makes the nodes report their latest uses of the key, and returns a state that includes them. It does so only in a
+// dry run, in which this node decides which versions the sign-off covers. Otherwise the leader collects the uses, and s is returned
+// unchanged.
 func (ds *Dependants) stateWithLatestUses(
 	ctx context.Context, s *fsm.State, c policy.Principal, cmd fsm.SignOff, dry bool,
 ) (*fsm.State, error) {
-	leaderDecides := !dry && s.FeatureLevel() >= fsm.KeptLevel
-	if leaderDecides || policy.Authorize(s, c, fsm.ActionSignOff, s.Concerned(cmd)) != nil {
+	if !dry || policy.Authorize(s, c, fsm.ActionSignOff, s.Concerned(cmd)) != nil {
 		return s, nil
 	}
 	// A node that does not answer is ignored. If it reports a use later, that report withdraws the sign-off.

@@ -53,9 +53,6 @@ func ListKindOf(c ListChange, existing fsm.ListKind) (fsm.ListKind, error) {
 func (k *Keeper) ChangeList(ctx context.Context, c policy.Principal, id fsm.RequestID, change ListChange) (List, uint64, error) {
 	about := fsm.ChangeAddressList{Name: change.Name}
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ActionOf(about), k.plane.State().Concerned(about))
-	if err == nil {
-		err = control.Refusal(s.Admits(about))
-	}
 	if err != nil {
 		return List{}, 0, err
 	}

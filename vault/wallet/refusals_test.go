@@ -26,11 +26,10 @@ func classOf(err error) fsm.RefusalClass {
 	return ""
 }
 
-// The cluster is at the level of release 0.4, because none of this needs a newer one.
 func TestRebuiltTransactionsAreRecognised(t *testing.T) {
-	for _, family := range fsm.Families(3) {
+	for _, family := range fsm.Families(fsm.FeatureLevel) {
 		t.Run(string(family), func(t *testing.T) {
-			c := vaulttest.StartAtLevel(t, 3)
+			c := vaulttest.Start(t)
 			h, n := newHotWallet(t, c, family, func(*fsm.WalletRules) {}), c.Node("n1")
 			sign := func(r wallet.Request) (wallet.Signed, error) { return n.Wallets.Sign(t.Context(), c.Admin, r) }
 
@@ -72,7 +71,7 @@ func TestRebuiltTransactionsAreRecognised(t *testing.T) {
 func TestRebuiltAttemptsWithTheirOwnIDsCountOnce(t *testing.T) {
 	for _, family := range []fsm.Family{fsm.Tron, fsm.Solana} {
 		t.Run(string(family), func(t *testing.T) {
-			c := vaulttest.StartAtLevel(t, 3)
+			c := vaulttest.Start(t)
 			h := newHotWallet(t, c, family, func(r *fsm.WalletRules) {
 				r.StopAfterRefusals, r.Chains[0].Limits[0].PerTransaction = 3, "1"
 			})

@@ -166,9 +166,6 @@ func (k *Keeper) Sign(ctx context.Context, c policy.Principal, r Request) (signe
 
 // sign commits inside the guard's use, so that the guard's deciding check comes after the commit.
 func (k *Keeper) sign(ctx context.Context, j job) (signed Signed, _ error) {
-	if err := k.withdraw(ctx, j); err != nil {
-		return Signed{}, err
-	}
 	selected, err := k.guard.Use(ctx, j.use, func(ctx context.Context, key guard.Key, sel guard.Selected) (err error) {
 		signatures := make([][]byte, len(j.Inputs))
 		for i, in := range j.Inputs {
@@ -181,7 +178,7 @@ func (k *Keeper) sign(ctx context.Context, j job) (signed Signed, _ error) {
 		}
 		j.Command.ID = signed.ID
 		if j.assessment.Approval != "" {
-			j.state.Wallets().Warn(&j.Command, j.Warnings)
+			j.Command.Warn(j.Warnings)
 		}
 		_, err = k.log.WriteRepeatable(ctx, j.use.Caller, j.Command.Command(j.use.Op))
 		return err
@@ -191,17 +188,6 @@ func (k *Keeper) sign(ctx context.Context, j job) (signed Signed, _ error) {
 	}
 	signed.Index, signed.Expiration, signed.Warnings = selected.Index, j.Expiration, j.warnings()
 	return signed, nil
-}
-
-// withdraw closes the caller's requests that the job supersedes, at a feature level whose state machine would leave them open.
-func (k *Keeper) withdraw(ctx context.Context, j job) error {
-	for _, id := range j.assessment.Supersedes {
-		_, err := k.plane.OrderOnce(ctx, j.use.Caller, fsm.DecideRequest{ID: id, Reason: fsm.ReasonSuperseded})
-		if refused, is := errors.AsType[*control.Refused](err); err != nil && (!is || refused.Code != fsm.CodeConflict) { // not closed already
-			return fmt.Errorf("withdrawing request %s, which would pay this transfer a second time: %w", id, err)
-		}
-	}
-	return nil
 }
 
 // Explanation is what Sign would do with a request.

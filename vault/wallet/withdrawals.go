@@ -39,9 +39,9 @@ func (a account) assign(c *fsm.SignTransfer, all []Withdrawal) error {
 
 // confirmationText is what a second service signs for a command: one text, or one for each payment with an id, between empty lines.
 func confirmationText(s *fsm.State, c *fsm.SignTransfer) (text string) {
-	level, cluster := s.FeatureLevel(), s.ClusterID()
+	cluster := s.ClusterID()
 	if c.Transfer.Withdrawal != "" {
-		return c.Transfer.ConfirmationTextAt(level, cluster, c.Name, c.Confirmation.IssuedAt)
+		return c.Transfer.ConfirmationText(cluster, c.Name, c.Confirmation.IssuedAt)
 	}
 	for i, p := range c.Transfer.Payments {
 		if p.Withdrawal == "" {
@@ -50,7 +50,7 @@ func confirmationText(s *fsm.State, c *fsm.SignTransfer) (text string) {
 		if text != "" {
 			text += "\n"
 		}
-		text += c.Transfer.Alone(i).ConfirmationTextAt(level, cluster, c.Name, c.Confirmations[i].IssuedAt)
+		text += c.Transfer.Alone(i).ConfirmationText(cluster, c.Name, c.Confirmations[i].IssuedAt)
 	}
 	return text
 }

@@ -33,7 +33,6 @@ func TestOnlyFinishedVersionsAreDestroyed(t *testing.T) {
 	t.Parallel()
 	random := seed.Rand(t)
 	inWorld(t, func(w *world) {
-		w.level = fsm.FinishedLevel - 1
 		w.files = true // a restore writes Raft's storage to files
 		c := &dataCompany{company: foundCompany(w, random, dataNodes), data: newDataModel(w.t), machines: dataNodes}
 		defer c.disconnect()
@@ -86,13 +85,13 @@ func (c *dataCompany) rotateStores(all bool) {
 
 // signOff is the officer's statement about all old versions of a store's key.
 func (c *dataCompany) signOff(s *dataStore) {
-	if c.data.upgraded() {
+	if c.data.adopted {
 		c.do(fmt.Sprintf("key sign-off %s --below %d", s.name, c.data.primary(s)))
 		c.data.signOff(s)
 	}
 }
 
-// retireFinished runs the guide's command. Before the upgrade the command may fail, and must still do no harm.
+// retireFinished runs the guide's command.
 func (c *dataCompany) retireFinished() {
 	const line = "bulk retire --all --finished --destroy --reason finished"
 	c.onlyNode = oneOf(c.random, c.ids()) // a second try depends on timing, so it must not draw from the seed
@@ -104,7 +103,7 @@ func (c *dataCompany) retireFinished() {
 	c.awaitSchedule()
 	c.data.checkKept(c.state())
 	c.data.checkScheduled(c.state(), out.all.String())
-	if code != 0 && c.data.upgraded() {
+	if code != 0 {
 		c.t.Fatalf("day %d: bulk retire: exit code %d: %s", c.today, code, &out.all)
 	}
 }

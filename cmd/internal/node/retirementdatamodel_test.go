@@ -13,7 +13,9 @@ import (
 type dataModel struct {
 	t        *testing.T
 	versions []*modelVersion
-	// recordedSince is the upgrade or the latest restore, at which data lifetimes start again. It is zero before the upgrade.
+	// adopted is set once the company uses sign-offs and data lifetimes.
+	adopted bool
+	// recordedSince is the latest restore, at which data lifetimes start again. It is zero before the first.
 	recordedSince time.Time
 }
 
@@ -28,8 +30,6 @@ type modelVersion struct {
 }
 
 func newDataModel(t *testing.T) *dataModel { return &dataModel{t: t} }
-
-func (m *dataModel) upgraded() bool { return !m.recordedSince.IsZero() }
 
 // of returns the versions of a store's key, the oldest first.
 func (m *dataModel) of(s *dataStore) []*modelVersion {
@@ -125,7 +125,7 @@ func (m *dataModel) checkKept(s *fsm.State) {
 		if v.destroyed || !v.doomedIn(s) {
 			continue
 		}
-		if !m.upgraded() || !v.finished(v.lastWrite) {
+		if !m.adopted || !v.finished(v.lastWrite) {
 			m.t.Fatalf("harm: %s is %s, and is not finished; it was last written %s ago",
 				v.keyVersion, v.in(s).State, time.Since(v.lastWrite))
 		}
@@ -138,7 +138,7 @@ func (m *dataModel) checkKept(s *fsm.State) {
 func (m *dataModel) checkScheduled(s *fsm.State, output string) {
 	m.t.Helper()
 	for _, v := range m.versions {
-		v.due = m.upgraded() && v.finished(v.lastWrite, m.recordedSince)
+		v.due = m.adopted && v.finished(v.lastWrite, m.recordedSince)
 		if v.due && !v.doomedIn(s) {
 			m.t.Fatalf("left behind: %s is finished, and is still %s:\n%s", v.keyVersion, v.in(s).State, output)
 		}

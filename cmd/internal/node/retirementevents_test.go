@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -27,9 +26,9 @@ type eventDay struct {
 	backupAt     time.Time
 }
 
-// clusterEvents begins with the upgrade, because nothing is finished before it.
+// clusterEvents begins with the adoption of sign-offs and data lifetimes, because nothing is finished before it.
 var clusterEvents = []clusterEvent{
-	{"upgrade", (*dataCompany).upgrade},
+	{"adoption", (*dataCompany).adopt},
 	{"crash", (*dataCompany).crash},
 	{"replacement", (*dataCompany).replaceNode},
 	{"death", (*dataCompany).loseNode},
@@ -39,12 +38,12 @@ var clusterEvents = []clusterEvent{
 
 // planEvents returns the event of each working day, or nil.
 func (c *dataCompany) planEvents() []*clusterEvent {
-	const upgradeDay = 3 // by then, version 1 of every key was replaced more than a data lifetime ago
+	const adoptionDay = 3 // by then, version 1 of every key was replaced more than a data lifetime ago
 	plan := make([]*clusterEvent, workingDays)
 	for i := range clusterEvents {
-		plan[upgradeDay+i] = &clusterEvents[i]
+		plan[adoptionDay+i] = &clusterEvents[i]
 	}
-	later := plan[upgradeDay+1 : workingDays-1] // a restore on the last day would lose sign-offs that nobody repeats
+	later := plan[adoptionDay+1 : workingDays-1] // a restore on the last day would lose sign-offs that nobody repeats
 	c.random.Shuffle(len(later), func(i, j int) { later[i], later[j] = later[j], later[i] })
 	return plan
 }
@@ -78,13 +77,8 @@ func (c *dataCompany) awaitReports() {
 	time.Sleep(guard.SweepEvery + time.Second) // of the bubble's clock
 }
 
-func (c *dataCompany) upgrade(eventDay) {
-	for level := c.state().FeatureLevel() + 1; level <= fsm.FeatureLevel; level++ {
-		_, _, err := c.leader().vault.Members.RaiseFeatureLevel(c.ctx(), c.admin, request(), level)
-		c.must(err)
-		c.data.recordedSince = cmp.Or(c.data.recordedSince, time.Now())
-		c.awaitSchedule()
-	}
+func (c *dataCompany) adopt(eventDay) {
+	c.data.adopted = true
 	c.do(fmt.Sprintf("class update %s --data-lifetime %.0fh", expiringClass, dataLifetime.Hours()))
 	for _, a := range c.applications {
 		c.do("grant " + a.name + " sign-off *")

@@ -31,7 +31,7 @@ type storeHabit struct {
 	finishes bool // some of its versions must be destroyed in every run; otherwise none may be
 }
 
-// expiringClass gets its data lifetime at the upgrade.
+// expiringClass gets its data lifetime at the first cluster event.
 const expiringClass = "expiring"
 
 func storeHabits() []storeHabit {
@@ -197,7 +197,7 @@ func (c *dataCompany) rewrapHalfTwice(s *dataStore) {
 
 // signOffAsJob uses the writer's own grant.
 func (c *dataCompany) signOffAsJob(s *dataStore) {
-	if c.data.upgraded() {
+	if c.data.adopted {
 		_, err := c.connect(s.writer).SignOff(c.ctx(), &vaultpb.SignOffRequest{Name: s.name, Below: c.data.primary(s)})
 		c.must(err)
 		c.data.signOff(s)

@@ -23,11 +23,13 @@ import (
 	"github.com/conclave-vault/conclave/vault/audit/usage"
 )
 
-// raiseToSeeds takes a cluster from the level before to fsm.SeedLevel.
+// raiseToSeeds takes a cluster from the level before fsm.SeedLevel to the newest.
 func (w *world) raiseToSeeds() {
 	w.t.Helper()
-	_, _, err := w.leader().vault.Members.RaiseFeatureLevel(w.ctx(), w.admin, request(), fsm.SeedLevel)
-	w.must(err)
+	for level := uint32(fsm.SeedLevel); level <= fsm.FeatureLevel; level++ {
+		_, _, err := w.leader().vault.Members.RaiseFeatureLevel(w.ctx(), w.admin, request(), level)
+		w.must(err)
+	}
 	for _, p := range w.live() {
 		w.within(time.Minute, "the seed is recorded", func() bool { return len(p.written.Load().Seed.Check) > 0 })
 	}

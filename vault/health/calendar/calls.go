@@ -51,7 +51,7 @@ func (c *Calls) Round() uint64 { return c.round.Load() }
 // does not watch that credential, perhaps only not yet.
 func (c *Calls) Note(who policy.Principal, from netip.Addr) bool {
 	s := c.plane.State()
-	if s.FeatureLevel() < fsm.FinishedLevel {
+	if s.FeatureLevel() < fsm.FinishedLevel { // administrators call at every level, and these levels cannot store the report
 		return false
 	}
 	one := caller{s.UsageRecordID(who.ID, who.Credential), from}

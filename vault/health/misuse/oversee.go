@@ -102,9 +102,6 @@ func (m *Monitor) Acknowledge(ctx context.Context, c policy.Principal, request f
 	if err == nil {
 		err = policy.Identify(s, c)
 	}
-	if err == nil {
-		err = m.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result { return s.Admits(cmd) })
-	}
 	if err != nil {
 		return fsm.Result{}, err
 	}

@@ -18,6 +18,7 @@ func (k *Keeper) WithReason(ctx context.Context, c policy.Principal, reason stri
 	if err := fsm.ValidReason(reason); err != nil {
 		return invalid(err)
 	}
+	// Requests for approval are opened at every feature level, for example to remove a node before the raise.
 	if err := k.plane.AtLevel(ctx, func(s *fsm.State) fsm.Result {
 		return s.Requires(fsm.DeedOf(fsm.ExplainRequest{}).Level(), "a reason for approvers")
 	}); err != nil {

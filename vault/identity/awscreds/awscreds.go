@@ -45,6 +45,7 @@ func (a *Store) Create(
 		return fsm.Certificate{}, 0, fmt.Errorf("%w: aws_secret must have 43 to 64 characters of base64, and secret_sha256 must be its hash",
 			control.ErrInvalid)
 	}
+	// Credentials are issued at every feature level.
 	supported := func(s *fsm.State) fsm.Result { return s.Requires(fsm.AWSCredentialLevel, "an AWS credential") }
 	if err := a.plane.AtLevel(ctx, supported); err != nil {
 		return fsm.Certificate{}, 0, err

@@ -81,6 +81,7 @@ func deniedIdentity(s *fsm.State, order fsm.DenyForeign) string {
 }
 
 // missedSpellings names the people whose sessions a denial leaves open at feature level 1, where it matches one spelling.
+// Revocations must work before the level is raised.
 func missedSpellings(s *fsm.State, order fsm.DenyForeign) error {
 	if s.FeatureLevel() >= fsm.ForeignNamesLevel {
 		return nil

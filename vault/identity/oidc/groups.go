@@ -24,7 +24,7 @@ func (c claims) addGroups(s *fsm.State, a *fsm.ForeignAuthority, open *fsm.OpenS
 			"configure it to send only the groups for this application")
 	}
 	names, unreadable := c.list(claim)
-	// Level 1 cannot end the session when a deny is added.
+	// Users log in at every feature level, and level 1 cannot end the session when a deny is added.
 	if r := s.Requires(fsm.UnknownGroupsLevel, "a login without it"); missing && r.Code != fsm.CodeOK {
 		return nil, fmt.Errorf("it lacks the claim %s; %s", claim, r.Message)
 	}

@@ -145,7 +145,7 @@ func (l *Logins) LoginWith(ctx context.Context, provider string, given Tokens, s
 	if err != nil {
 		return Session{}, refusedToken(a, err)
 	}
-	// At feature level 1, Apply refuses only the spelling that was denied.
+	// Users log in at every feature level, and at level 1 Apply refuses only the spelling that was denied.
 	if d, denied := a.DeniesAlike(open.Name); denied && d.Identity != open.Name && s.FeatureLevel() < fsm.ForeignNamesLevel {
 		return Session{}, fmt.Errorf("%w: %s/%s was denied at index %d; ask an administrator",
 			policy.ErrDenied, a.Name, d.Identity, d.Index)

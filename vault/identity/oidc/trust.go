@@ -135,6 +135,7 @@ func (l *Logins) seal(ctx context.Context, s *fsm.State, provider string, kind s
 	if len(secret) == 0 {
 		return nil, nil
 	}
+	// Providers can be changed at every feature level, because an administrator may need one to log in and raise the level.
 	if r := s.Requires(fsm.ProviderSecretLevel, "a "+kind.name); r.Code != fsm.CodeOK {
 		return nil, &control.Refused{Code: r.Code, Message: r.Message}
 	}
