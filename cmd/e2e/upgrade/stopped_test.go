@@ -46,6 +46,7 @@ func stoppedUpgrade(u *upgrade) {
 		}
 	}
 	u.level6Keeps()
+	u.destructionsWaitAgain()
 	u.load = startLoad(u.cluster)
 	u.check("the raised cluster serves", servingLevel)
 	u.new.ok("backup verify released.backup")
@@ -84,5 +85,32 @@ func (u *upgrade) stopOneAndFailToRaise() {
 	cli.exits(kind.ExitUnavailable, last.ID+" does not answer", "level raise 6", "--timeout", "5s")
 	if after, level := cli.ok(history), u.status().GetFeatureLevel(); after != before || level != u.release.Level {
 		u.t.Fatalf("after a refused raise, the cluster is at level %d, and the key has these events:\n%s", level, after)
+	}
+}
+
+// destructionsWaitAgain checks that the raise has postponed the scheduled destructions, and then expects their new dates in the listing.
+func (u *upgrade) destructionsWaitAgain() {
+	const listing = "key list --prefix kept"
+	raised, postponed := u.children(decode[document](u.client, listing), "items"), 0
+	for i, key := range u.children(u.listed[listing], "items") {
+		version := u.children(key, "versions")[0]
+		was, _ := version["destroy_at"].(string)
+		if was == "" {
+			continue
+		}
+		is, _ := u.children(raised[i], "versions")[0]["destroy_at"].(string)
+		before, err := time.Parse(time.RFC3339, was)
+		must(u.t, err)
+		after, err := time.Parse(time.RFC3339, is)
+		must(u.t, err)
+		if after.Before(before) {
+			u.t.Errorf("the raise has moved the destruction of %s from %s to %s", key["name"], was, is)
+		} else if after.After(before) {
+			postponed++
+		}
+		version["destroy_at"] = is
+	}
+	if postponed == 0 {
+		u.t.Error("the raise has postponed no destruction")
 	}
 }
