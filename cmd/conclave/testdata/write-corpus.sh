@@ -36,12 +36,12 @@ cp alice.identity corpus/custodians/without-share.identity
 all=(--batch --identity alice.identity --identity bob.identity --identity carol.identity)
 words=$(conclave ceremony generate --batch --threshold 2 --custodian={alice,bob,carol}.identity.pub 2>&1 | grep -E '^( +[a-z]+){8}$' | xargs)
 conclave ceremony generate "${all[@]}" --roster "$words"
-conclave ceremony unseal "${all[@]}"
+conclave unseal "${all[@]}"
 until_ok conclave health --config n1.yaml --service serving
 conclave ceremony minutes --batch --out minutes
 certified() { conclave log list --action node.certify -o json | grep -q node.certify; }
 until_ok certified
-conclave pki authority --out admin/ca.crt
+conclave client-cert authority --out admin/ca.crt
 
 # Keys of every algorithm, which never expire, and what each makes of one message.
 conclave class create lasting --originator-period 0 --recipient-period 0 --rotate-every 0
@@ -321,7 +321,7 @@ conclave node token n2 --out n2.token
 second=$!
 admit() { conclave ceremony roster "${all[@]}" --admit n2 --key "$(conclave health --config n2.yaml --field fingerprint)"; }
 until_ok admit
-conclave ceremony unseal "${all[@]}"
+conclave unseal "${all[@]}"
 until_ok conclave health --config n2.yaml --service serving
 create inherited hmac-sha256
 CONCLAVE_ADDR=127.0.0.1:$((${API_PORT:-27443} + 2)) conclave mac inherited --in $made/message >/dev/null
@@ -344,7 +344,7 @@ echo https://chat.invalid >chat.url
 echo "webhooks: [{name: chat, format: chat, url_file: chat.url, proxy: 'http://127.0.0.1:$((${API_PORT:-27443} + 2))'}]" >>n1.yaml
 start
 until_ok conclave class list
-conclave ceremony unseal "${all[@]}"
+conclave unseal "${all[@]}"
 until_ok conclave health --config n1.yaml --service serving
 saved() { find backups -name '*.backup' | grep .; }
 until_ok saved
