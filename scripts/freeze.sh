@@ -11,20 +11,16 @@ source=$(released_source "$commit")
 stored=cmd/conclave/testdata/release-${commit:0:8}
 recorded=fsm/testdata/release-${commit:0:8}
 
-# close_list DIRECTORY EXTENSION moves the lines that the release had in its list "unreleased" to a list with its number.
-close_list() {
-  local closed=$1/$number.$2 open=$1/unreleased.$2
-  [ -e "$closed" ] || cp "$source/$open" "$closed"
-  LC_ALL=C comm -13 "$closed" "$open" >"$open.later"
-  mv "$open.later" "$open"
-}
-
 [ -e "$stored" ] || cmd/conclave/testdata/write-corpus.sh "$program" "$stored"
 [ -e "$recorded/entries.cbor.gz" ] || scripts/replay.sh corpus "$recorded/entries.cbor.gz"
 [ -e "$recorded/words.sum" ] || go test -vet=off -run TestWordsAreThoseOfTheRelease ./fsm -freeze-words "$PWD/$recorded"
 go test -vet=off -run 'OfAReleasedLevel' ./fsm -freeze "$level"
-close_list cmd/conclave/testdata/interfaces txt
-close_list scripts/schema/testdata schema
+
+# The lines that the release had in its list "unreleased" move to a list with its number.
+closed=scripts/schema/testdata/$number.schema open=scripts/schema/testdata/unreleased.schema
+[ -e "$closed" ] || cp "$source/$open" "$closed"
+LC_ALL=C comm -13 "$closed" "$open" >"$open.later"
+mv "$open.later" "$open"
 
 for file in $(find "$stored" "$recorded" fsm/testdata/level-"$level".* -type f | LC_ALL=C sort); do
   grep -q "  $file\$" scripts/corpus.sum || sha256sum "$file" >>scripts/corpus.sum

@@ -14,4 +14,4 @@ git ls-files -z --deduplicate '*.proto' '*.pb.go' '*/openapi.json' | xargs -0 sh
 export CONCLAVE_GENERATE=1
 go test -vet=off -count=1 -run '^TestThePrometheusRulesAreCurrent$' ./vault/health/alert # the alert rules for Prometheus
 go test -vet=off -count=1 ./scripts/schema                                        # the messages and files that are not released
-go test -vet=off -count=1 -run '^(TestTheReferenceIsCurrent|TestInterfacesOnlyGrow)$' ./cmd/conclave # docs/reference, the interface list
+go test -vet=off -count=1 -run '^TestTheReferenceIsCurrent$' ./cmd/conclave       # docs/reference

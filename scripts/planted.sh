@@ -3,7 +3,7 @@
 # The checkout is never changed, and the product has no tag or flag that turns a rule off.
 #
 #   ./scripts/planted.sh campaign [FLAG…]   five rules of revocation and audit are removed; the flags go to the campaign of processes
-#   ./scripts/planted.sh compatibility      an event text, a JSON field, a flag, a protobuf field and a Go constant are changed
+#   ./scripts/planted.sh compatibility      an event text, a documented flag, a documented output and a protobuf field are changed
 #   ./scripts/planted.sh raft               the guard against two leaders in one term is removed
 #   ./scripts/planted.sh retirement         callers, an alert or a warning are left out, and a caller is invented
 #   ./scripts/planted.sh stored [FLAG…]     versions with data count as finished, or finished ones stay; the flags go to the test
@@ -56,10 +56,9 @@ allow_two_leaders() {
 
 break_promises() {
   edit fsm/certificates.go 's/" not_after="/" until="/'
-  edit vault/health/alert/rules.go 's/json:"since"/json:"from"/'
   edit cmd/internal/commands/keys/key.go 's/"due-within"/"due-in"/'
+  edit transport/advice/logline/line.go 's/"in force everywhere"/"complete"/'
   edit transport/vaultpb/vault.proto '/^message SignReply /,/^}/{ /uint64 index = 7;/d }'
-  edit transport/kind/errors.go 's/= "retry_after"/= "retry_in"/'
 }
 
 misinform_officers() {
@@ -279,12 +278,11 @@ case ${1:-} in
     cd "$copy"
     fails go test -vet=off -run '^TestReleasedEntriesReplayAsTheyDid$' ./fsm
     caught "a changed event text" '^--- FAIL: TestReleasedEntriesReplayAsTheyDid'
-    fails go test -vet=off -run '^TestInterfacesOnlyGrow$' ./cmd/conclave
-    caught "a renamed JSON field" '^\s+json Alert since$'
-    caught "a removed flag" '^\s+flag conclave key list --due-within='
+    fails go test -vet=off -run '^TestTheReleasedManualStillHolds$' ./cmd/conclave
+    caught "a removed flag" '`conclave key list --due-within` differs'
+    caught "a changed output" ' in force everywhere` differs'
     fails ./scripts/api.sh
     caught "a removed protobuf field" '^buf breaking: .* BREAK'
-    caught "a changed Go constant" '^apidiff: transport/kind BREAKS'
     ;;
   check) remove_rules; allow_two_leaders; break_promises; misinform_officers; misjudge_versions; mistime_steps; misreport_dates ;;
   build) mkdir -p "${2:?name a directory}"; build "$2" ;;

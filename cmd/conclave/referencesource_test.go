@@ -12,11 +12,28 @@ import (
 	"reflect"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/conclave-vault/conclave/cmd/internal/node/config"
 )
+
+var (
+	// notShipped matches tests, their support packages and generated code.
+	notShipped = regexp.MustCompile(`_test\.go$|\.pb\.go$|test/[^/]*$|/testdata/|^cmd/e2e/`)
+	metricName = regexp.MustCompile(`^conclave_[a-z0-9_]+$`)
+)
+
+// textOf returns the value of a string literal, and "" for any other expression.
+func textOf(e ast.Expr) string {
+	literal, ok := e.(*ast.BasicLit)
+	if !ok || literal.Kind != token.STRING {
+		return ""
+	}
+	text, _ := strconv.Unquote(literal.Value) // the parser has accepted it
+	return text
+}
 
 // nodes returns every syntax node of some packages, without their tests.
 func (p *page) nodes(packages ...string) (all []ast.Node) {
@@ -98,7 +115,7 @@ func metricPage(p *page) {
 			continue
 		}
 		texts := stringsIn(call.Args...)
-		if len(texts) < 2 || !literals["metric"].MatchString(texts[0]) {
+		if len(texts) < 2 || !metricName.MatchString(texts[0]) {
 			continue
 		}
 		function, family := strings.ToLower(types.ExprString(call.Fun)), "gauge"
