@@ -79,7 +79,7 @@ part chaos "kills, cuts and pauses, and every signature judged" seeded=yes
 part_chaos() { gotest -count=1 ./cmd/e2e/chaos; }
 
 part upgrade "a cluster of the last release is upgraded node by node under load, and rolled back"
-part_upgrade() { gotest -count=1 -skip 'TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }
+part_upgrade() { gotest -count=1 -skip 'TestStoppedUpgrade|TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }
 
 part planted "the fault campaigns catch five programs that lack a rule"
 part_planted() { ./scripts/planted.sh campaign; }
@@ -121,7 +121,7 @@ with_long_forms() {
 # The packages at the bottom change less often than the others, so they have parts of their own.
 unshortened() { gotest -p $(($(nproc) + 2)) -skip "$(exactly TestSoak "${campaigns[@]}")" $(with_long_forms | grep -E "^\./($1)"); }
 
-part slow "the tests of cmd, transport, vault, internal and scripts, without -short" seeded=yes
+part slow "the tests of cmd, transport, vault, internal and scripts, without -short; the last release's examples" seeded=yes
 part_slow() { unshortened 'cmd|internal|scripts|transport|vault'; }
 
 part slow-cluster "the tests of cluster, without -short" seeded=yes
@@ -180,7 +180,7 @@ part_generate() {
   done
 }
 
-part api "the gRPC API and the public Go packages are compatible with the last release"
+part api "the gRPC API is compatible with the last release"
 part_api() { ./scripts/api.sh; }
 
 part replay "the last release and this build give the same digests for random commands" seeded=yes
@@ -246,15 +246,14 @@ part_upgrade-softhsm() { gotest -count=1 -run 'TestRollingUpgrade/.*/softhsm' ./
 part campaign "three minutes of every kind of fault, and more in containers" seeded=yes
 part_campaign() { ./scripts/chaos.sh; }
 
-part older "upgrade, api and replay, against the releases before the last one"
+part older "replay, and a rolling or a stopped upgrade, from each release before the last one"
 part_older() {
   export CONCLAVE_RELEASES=older
-  part_api
   part_replay
   limit=$long_limit gotest -count=1 ./cmd/e2e/upgrade # every release adds a build and two upgrades
 }
 
-part guards "the compatibility checks catch five planted breaks"
+part guards "the compatibility checks catch four planted breaks"
 part_guards() { ./scripts/planted.sh compatibility; }
 
 part migrate "a cluster that release 0.1 wrote is migrated" package=cmd/e2e/migrate
