@@ -362,6 +362,13 @@ groups:
           summary: "An event of misuse is open."
           description: "Run conclave alerts as an administrator, an auditor or a security officer."
 
+      - alert: ConclaveLevelTooLow
+        expr: max by (job) (conclave_alert{name="level-too-low"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "level-too-low: it serves no application, and runs no schedule, until the level is raised."
+          description: "Run conclave level raise 6."
+
       - alert: ConclaveModuleHung
         expr: conclave_alert{name="module-hung"} == 1
         labels: {severity: critical}
@@ -734,7 +741,7 @@ groups:
           description: "Run conclave node undrain NODE."
 
       - alert: ConclaveUnlistedAlert
-        expr: max by (job, name, severity) (conclave_alert{name!~"no-node-serves|node-alone|node-gone|node-sealed|module-hung|key-damaged|integrity-failed|hsm-failing|disk-slow|tree-differs|state-damaged|replicas-differ|disk-full|clock-wrong|usage-log-full|usage-log-summarised|usage-log-cut|logs-filling|receiver-behind|refusals-repeated|backup-failed|backup-old|keys-not-backed-up|node-certificate-ending|authority-ending|administrator-ending|clients-ending|approvers-ending|external-cas-ending|kmip-clients-ending|kmip-duplicate-names|aws-credentials-ending|aws-mac-keys-rotating|addresses-ending|host-certificate-ending|keys-ending|versions-ending-in-use|decryption-ending|decryption-ended|versions-running-out|keys-stolen-twins|issuers-ending|issuers-stopped|issuers-without-crl|issuers-same-subject|issuers-addresses-open|issuers-distrusted|rotations-overdue|steps-stuck|drills-overdue|renewals-blocked|reviews-overdue|approvals-waiting|master-exposed|shares-inconsistent|node-no-lease|consensus-trouble|restart-needs-custodians|keys-held|destruction-held|versions-kept|restriction-unheard|network-timers-short|datacenter-mislabelled|link-relayed|link-impaired|dns-failing|network-timers-long|node-restarted|master-missing|master-rotation-unfinished|keys-running-out|roster-outdated|administrator-renewal-due|backup-never|versions-ending|versions-ended|destruction-coming|destruction-done|keys-lapsed|clients-lapsed|identities-running-out|roots-ending|key-compromised|node-drained"}) == 1
+        expr: max by (job, name, severity) (conclave_alert{name!~"no-node-serves|level-too-low|node-alone|node-gone|node-sealed|module-hung|key-damaged|integrity-failed|hsm-failing|disk-slow|tree-differs|state-damaged|replicas-differ|disk-full|clock-wrong|usage-log-full|usage-log-summarised|usage-log-cut|logs-filling|receiver-behind|refusals-repeated|backup-failed|backup-old|keys-not-backed-up|node-certificate-ending|authority-ending|administrator-ending|clients-ending|approvers-ending|external-cas-ending|kmip-clients-ending|kmip-duplicate-names|aws-credentials-ending|aws-mac-keys-rotating|addresses-ending|host-certificate-ending|keys-ending|versions-ending-in-use|decryption-ending|decryption-ended|versions-running-out|keys-stolen-twins|issuers-ending|issuers-stopped|issuers-without-crl|issuers-same-subject|issuers-addresses-open|issuers-distrusted|rotations-overdue|steps-stuck|drills-overdue|renewals-blocked|reviews-overdue|approvals-waiting|master-exposed|shares-inconsistent|node-no-lease|consensus-trouble|restart-needs-custodians|keys-held|destruction-held|versions-kept|restriction-unheard|network-timers-short|datacenter-mislabelled|link-relayed|link-impaired|dns-failing|network-timers-long|node-restarted|master-missing|master-rotation-unfinished|keys-running-out|roster-outdated|administrator-renewal-due|backup-never|versions-ending|versions-ended|destruction-coming|destruction-done|keys-lapsed|clients-lapsed|identities-running-out|roots-ending|key-compromised|node-drained"}) == 1
         labels: {severity: "{{ $labels.severity }}"}
         annotations:
           summary: "A node has raised the alert {{ $labels.name }}, for which this file has no rule."
