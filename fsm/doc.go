@@ -13,7 +13,7 @@
 // methods of State and its views (State.Classes, State.Access, State.Issuers and others). The files, by domain:
 //
 //	the machine            machine, execution, rehearse, entry, result, errors, requests, actions, rights, limits
-//	feature levels         level, levellist, levelneeds
+//	feature levels         level, levelgate, levellist, levelneeds
 //	time and ids           clock, time, uuid
 //	the state              state, entities, table, sorted, keyindex, counts, codec, canonical, digest, snapshot, restoration, delta,
 //	                       keytable, storedkey, shortlist, requesttable, usetable, damage, readback

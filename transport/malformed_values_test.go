@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"filippo.io/age"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
@@ -21,6 +22,14 @@ const freshID = "01900000-0000-7000-8000-000000000000"
 var oddTexts = []string{
 	"", " ", "\x00", "a\nb", "\x1b[2J", "*", "**", "/", "//", "..", "a/../b", "f/", "%s%n", "-1", "0", "18446744073709551615", "99999999999999999999", "é\u202e", "=", "a=", ":", "a:", "{", "{user}",
 	"null", "AAAA", "dns:", "ip:", "dns:*", "::/0", "http://[", "a.b.c", "e30.e30.", strings.Repeat("a", 300), strings.Repeat("a/", 200), strings.Repeat("é", 5000), strings.Repeat("<", 70000),
+}
+
+func hybridRecipient() string {
+	identity, err := age.GenerateHybridIdentity()
+	if err != nil {
+		panic(err)
+	}
+	return identity.Recipient().String()
 }
 
 // oddSeconds are at and beyond the ends of time.Duration, of dates and of protobuf's durations.
@@ -52,6 +61,8 @@ var goodTexts = map[string]string{
 	"file":                                   "-/ocsp -/1.crl -/4294967296.crl -/1.crt -/chain.pem -/root.pem -/latest.crl -/ca.pub -/revoked.krl -/jwks.json",
 	"names permitted excluded":               "dns:a.example.com dns:*.example.com dns:{name}.example.com ip:10.0.0.0/8 email:a@example.com uri:spiffe://a/b cn:x",
 	"principals audiences IssueJWTRequest.subject": "bob",
+	"CommitEntropyRequest.recipient":               hybridRecipient(),
+
 	"scheme":                    "pss-sha256 ecdsa-sha256 der raw",
 	"usages":                    "server client",
 	"cause":                     "key-compromise superseded",

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -18,42 +20,55 @@ type servingStart struct {
 	plane  *control.Plane
 	record *record.Keeper
 
-	// found is closed when the search has succeeded. Until then this node proposes no destruction. The other fields are set before that.
-	found chan struct{}
-	// leaf is the position of the raise's event, and neededUntil is the latest date of a destruction that the raise has postponed.
+	searching sync.Mutex // also orders the notes to the replica
+	// raise is nil until the search has succeeded. Until then this node proposes no destruction.
+	raise atomic.Pointer[raiseEvent]
+}
+
+// raiseEvent is the position of the raise in the lifecycle log, and the latest date of a destruction that it has postponed.
+type raiseEvent struct {
 	leaf        uint64
 	neededUntil fsm.Time
 }
 
 func (st *servingStart) run(ctx context.Context) error {
-	for logged := false; ; logged = true {
-		_, err := st.plane.Replica.WaitFor(ctx, func(s *fsm.State) bool {
-			if s.Initialised() && !s.ServesApplications() {
-				st.plane.Replica.NoteServingSince(fsm.NotServingYet)
-			}
-			return s.ServesApplications()
-		})
-		if err != nil {
-			return ctx.Err() // nil if the replica has stopped, which the other parts report
-		}
-		if err = st.search(ctx); err == nil {
-			close(st.found)
+	tick := time.NewTicker(lookForDue)
+	defer tick.Stop()
+	for logged := false; ; {
+		changed := st.plane.Replica.Changed()
+		err := st.search(ctx)
+		if st.known() {
 			return nil
 		}
-		st.plane.Replica.NoteServingSince(0) // so that steps-stuck reports the destructions, if the log stays unreadable
-		if !logged && ctx.Err() == nil {
-			st.plane.Logger.Info("this node carries out no destruction until it has read its lifecycle log", "err", err)
+		if err != nil {
+			changed = nil // a log that cannot be read is tried once a tick, and not after every entry
+			if !logged && ctx.Err() == nil {
+				logged = true
+				st.plane.Logger.Info("this node carries out no destruction until it has read its lifecycle log", "err", err)
+			}
 		}
 		select {
-		case <-time.After(lookForDue):
+		case <-changed:
+		case <-tick.C:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
+// search looks for the raise in the log, and tells the replica what it has found. It does not look before the cluster has reached
+// fsm.ServingLevel, or after it has succeeded once.
 func (st *servingStart) search(ctx context.Context) error {
+	st.searching.Lock()
+	defer st.searching.Unlock()
 	s := st.plane.State()
+	if st.known() || !s.Initialised() {
+		return nil
+	}
+	if !s.ServesApplications() {
+		st.plane.Replica.NoteServingSince(fsm.NotServingYet)
+		return nil
+	}
 	var oldestOrder fsm.Time
 	for _, v := range s.Schedule().Destructions() {
 		if oldestOrder.IsZero() || v.ChangedAt.Before(oldestOrder) {
@@ -61,28 +76,23 @@ func (st *servingStart) search(ctx context.Context) error {
 		}
 	}
 	var raise fsm.Event
+	var err error
 	if !oldestOrder.IsZero() {
-		var err error
-		if raise, err = st.record.RaiseToServingLevel(ctx, s, oldestOrder); err != nil {
-			return err
-		}
+		raise, err = st.record.RaiseToServingLevel(ctx, s, oldestOrder)
 	}
-	st.plane.Replica.NoteServingSince(raise.Time)
-	st.leaf = raise.Leaf
+	// After a failure the time is zero, so that steps-stuck reports the destructions if the log stays unreadable.
+	if st.plane.Replica.NoteServingSince(raise.Time); err != nil {
+		return err
+	}
+	found := raiseEvent{leaf: raise.Leaf}
 	for _, v := range s.Schedule().PostponedDestructions() {
-		st.neededUntil = max(st.neededUntil, s.Schedule().DestructionDate(v))
+		found.neededUntil = max(found.neededUntil, s.Schedule().DestructionDate(v))
 	}
+	st.raise.Store(&found)
 	return nil
 }
 
-func (st *servingStart) known() bool {
-	select {
-	case <-st.found:
-		return true
-	default:
-		return false
-	}
-}
+func (st *servingStart) known() bool { return st.raise.Load() != nil }
 
 // keeping holds the raise's event on the nodes until the postponed destructions are due. If it left for the archives earlier, a node that
 // restarts would not find it, and would destroy by the stored dates.
@@ -96,11 +106,11 @@ func (st *servingStart) keeping(s record.Shortening) record.Shortening {
 }
 
 func (st *servingStart) firstNeededLeaf() uint64 {
-	switch {
-	case !st.known():
+	switch raise := st.raise.Load(); {
+	case raise == nil:
 		return 0
-	case st.neededUntil.After(st.plane.State().Time()):
-		return st.leaf
+	case raise.neededUntil.After(st.plane.State().Time()):
+		return raise.leaf
 	}
 	return math.MaxUint64
 }
@@ -123,11 +133,8 @@ func (v *Vault) RaiseFeatureLevel(ctx context.Context, c policy.Principal, id fs
 	if err != nil || inForce < fsm.ServingLevel {
 		return raised, err
 	}
-	select {
-	case <-v.servingStart.found:
-	case <-ctx.Done():
-		return raised, fmt.Errorf("%w: the cluster is at feature level %d, but node %s has not read its lifecycle log yet; "+
-			"repeat the command to list the postponed destructions", control.ErrUnavailable, inForce, v.Control.Node)
+	if err := v.servingStart.search(ctx); err != nil {
+		return raised, fmt.Errorf("the cluster is at feature level %d; repeat the command to list the postponed destructions: %w", inForce, err)
 	}
 	s := v.Control.State()
 	for k, version := range s.Schedule().PostponedDestructions() {

@@ -237,7 +237,7 @@ func New(cfg Config) (*Vault, error) {
 	v.Backups = &Backups{plane: v.Control, journal: cfg.Journal, identity: cfg.Token.Identity(), software: cfg.Version, now: cfg.Now}
 	v.Backups.taken = cfg.BackedUp
 	v.Backups.offerSettings(cfg.Settings)
-	v.servingStart = &servingStart{plane: v.Control, found: make(chan struct{})}
+	v.servingStart = &servingStart{plane: v.Control}
 	v.Record = record.New(record.Config{
 		Control: v.Control, Journal: cfg.Journal, Guard: g, Identity: cfg.Token.Identity(),
 		Shortening: v.servingStart.keeping(v.Backups.keeping(cfg.Shortening)),

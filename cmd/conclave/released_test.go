@@ -249,7 +249,10 @@ func (s *shell) wantRefusalsUntilRaised() {
 		stdout, _, code := s.try("alerts -o json", nil)
 		return code == kind.ExitAlerts && strings.Contains(stdout, raise)
 	})
-	s.run("health --config n1.yaml --service serving") // Helm's Service reaches only a node that passes this check
+	s.prints("health --config n1.yaml --service serving", raise) // Helm's Service reaches only a node that passes this check
+	if stdout := s.exits(kind.ExitError, "doctor"); !strings.Contains(stdout, raise) {
+		s.t.Errorf("doctor does not name the raise:\n%s", stdout)
+	}
 	s.run("backup save before-raise.backup")
 	s.prints("level raise 6 --field feature_level", "6")
 }

@@ -69,8 +69,15 @@ func TestAShellReadsASuggestedCommandBack(t *testing.T) {
 
 func TestTheProgramReadsASuggestedCommandBack(t *testing.T) {
 	var commands []string
-	for _, v := range awkwardValues {
-		commands = append(commands, suggest.Command("conclave grant %s user %s --factor --reason %s --from %s", v, v, v, suggest.List(v, v)))
+	values := slices.Clone(awkwardValues)
+	for _, c := range allCommands(cli.Root(deps())) {
+		if c.HasParent() && c.Parent().CommandPath() == "conclave grant" {
+			values = append(values, c.Name())
+		}
+	}
+	for _, v := range values {
+		commands = append(commands,
+			suggest.Command("conclave grant %s user %s --factor --reason %s --from %s", suggest.Grantee(v), v, v, suggest.List(v, v)))
 	}
 	for i, args := range pasted(t, "bash", commands) {
 		var got []string
@@ -86,8 +93,8 @@ func TestTheProgramReadsASuggestedCommandBack(t *testing.T) {
 			}
 			return all
 		}
-		v := awkwardValues[i]
-		if code := cli.Run(t.Context(), d, args); code != 0 || !slices.Equal(got, []string{v, "user", v, v, v, v}) {
+		v, code := values[i], cli.Run(t.Context(), d, args)
+		if code != 0 || len(got) == 0 || strings.TrimPrefix(got[0], "user/") != v || !slices.Equal(got[1:], []string{"user", v, v, v, v}) {
 			t.Errorf("%s is read as %q: %s", commands[i], got, &stderr)
 		}
 	}

@@ -158,3 +158,11 @@ func (p Part) For(shell Shell) string {
 	}
 	return strings.Join(line, " ")
 }
+
+// Grantee returns a user's name as the first argument of conclave grant, which would take some names for its subcommands.
+func Grantee(user string) string {
+	if slices.Contains([]string{"history", "list", "remove", "rollback"}, user) {
+		return "user/" + user
+	}
+	return user
+}

@@ -3,9 +3,12 @@ package advice
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/health/alert"
 )
 
 // protections says, for each feature level that a raise can reach, what a cluster below it lacks.
@@ -36,13 +39,20 @@ func RaisableTo(s *vaultpb.StatusReply) uint32 {
 	return next
 }
 
+// ServesNoApplication reports whether the cluster is below fsm.ServingLevel.
+func ServesNoApplication(s *vaultpb.StatusReply) bool {
+	return holds(alert.LevelTooLow, alert.Facts{Summary: alert.Summary{FeatureLevel: s.GetFeatureLevel()}})
+}
+
+func raiseToServe() string { return suggest.Command("conclave level raise %d", fsm.ServingLevel) }
+
 func levelTooLow(s *vaultpb.StatusReply) []string {
 	first := ""
 	if RaisableTo(s) == 0 { // the command would be refused
 		first = "upgrade, start or remove every node that does not support that level or does not answer, and then "
 	}
 	return []string{fmt.Sprintf("the cluster is at feature level %d, and this release serves no application below level %d, where %s; "+
-		"%srun: conclave level raise %[2]d", s.GetFeatureLevel(), fsm.ServingLevel, protections[fsm.ServingLevel], first)}
+		"%srun: %s", s.GetFeatureLevel(), fsm.ServingLevel, protections[fsm.ServingLevel], first, raiseToServe())}
 }
 
 func levelRaisable(s *vaultpb.StatusReply) []string {
@@ -54,10 +64,14 @@ func levelRaisable(s *vaultpb.StatusReply) []string {
 
 // upgradeRoutes explains how a cluster below fsm.ServingLevel gets to this release. scripts/package/preinst says the same.
 func upgradeRoutes(level uint32) string {
+	var steps []string // those releases raise one level at a time
+	for next := level + 1; next <= fsm.ServingLevel; next++ {
+		steps = append(steps, suggest.Command("conclave level raise %d", next))
+	}
 	return fmt.Sprintf("the cluster is at feature level %d, and this release serves no application below level %d. "+
-		"If all nodes run 0.7 or 1.0.0-rc.1, first run conclave level raise %[2]d on them, which causes no outage. "+
+		"If all nodes run 0.7 or 1.0.0-rc.1, raise the level first, which causes no outage: %s. "+
 		"If any runs an older release, save a backup, stop all nodes with the custodians present, upgrade and unseal them, "+
-		"and then run conclave level raise %[2]d", level, fsm.ServingLevel)
+		"and then run: %s", level, fsm.ServingLevel, strings.Join(steps, " && "), raiseToServe())
 }
 
 // Notices say what an administrator may do next. They are kept apart from Warnings, which monitoring takes for a sign of trouble.

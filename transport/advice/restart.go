@@ -23,8 +23,8 @@ func CanRestart(s *vaultpb.StatusReply, id string) error {
 	if node == nil {
 		return kind.New(kind.NotFound, fmt.Sprintf("there is no node %q", id), map[string]string{kind.MetaTry: "conclave node list"})
 	}
-	if level := s.GetFeatureLevel(); level > 0 && level < fsm.ServingLevel {
-		return kind.New(kind.Unavailable, fmt.Sprintf("do not restart node %s now: %s", id, upgradeRoutes(level)),
+	if ServesNoApplication(s) {
+		return kind.New(kind.Unavailable, fmt.Sprintf("do not restart node %s now: %s", id, upgradeRoutes(s.GetFeatureLevel())),
 			map[string]string{kind.MetaTry: "conclave help upgrade"})
 	}
 	if why := quorumWithout(s, id); why != "" {

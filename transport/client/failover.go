@@ -149,8 +149,7 @@ func (c *Client) try(
 func another(e *endpoint, err error) bool {
 	switch kind.Of(err) {
 	case kind.Unavailable:
-		// A node asks its leader before it calls the feature level too low, so every node would say the same until a person raises it.
-		return kind.Metadata(err)[kind.MetaCause] != "level-too-low"
+		return !kind.AwaitsRaise(err)
 	case kind.Sealed, kind.Uninitialised, kind.Deadline:
 		return true
 	case kind.BarrierPending:

@@ -104,6 +104,10 @@ func (v *visit) check(c keyChange, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest
 		return o, err
 	}
 	reply, err := v.CheckKeyChange(v.ctx(), req)
+	if kind.AwaitsRaise(err) {
+		o.Refused = kind.Received(err).Error()
+		return o, nil
+	}
 	if o.InUse = reply.GetNeedsOverride(); o.InUse != "" {
 		overriding := proto.CloneOf(req)
 		overriding.OverrideInUse = true

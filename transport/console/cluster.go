@@ -168,7 +168,7 @@ func sealedIn(s *vaultpb.StatusReply) bool {
 
 func serving(s *vaultpb.StatusReply) (n int) {
 	for _, node := range s.GetNodes() {
-		if node.GetStanding() == "serving" {
+		if node.GetStanding() == "serving" && !advice.ServesNoApplication(s) {
 			n++
 		}
 	}

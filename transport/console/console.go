@@ -316,7 +316,7 @@ func (v *visit) explain(err error) {
 	}
 	titles := map[kind.Kind]string{kind.NotFound: "Not found", kind.Denied: "Not for you", kind.Unavailable: "No answer", kind.Deadline: "No answer", kind.Limit: "Too busy"}
 	title, known := titles[kind.Of(err)]
-	if !known {
+	if !known || kind.AwaitsRaise(err) {
 		title = "That did not work"
 	}
 	if title == "No answer" {

@@ -91,7 +91,7 @@ func (v *visit) previewSignOff(view *signOffView) error {
 	req := view.request()
 	req.DryRun = true
 	reply, err := v.SignOff(v.ctx(), req)
-	if k := kind.Of(err); k == kind.Unavailable || k == kind.Deadline || k == kind.Unauthenticated {
+	if k := kind.Of(err); (k == kind.Unavailable && !kind.AwaitsRaise(err)) || k == kind.Deadline || k == kind.Unauthenticated {
 		return err
 	} else if err != nil {
 		view.Refused = kind.Received(err).Error()

@@ -218,6 +218,17 @@ func TestAStoppedKeyAgreementCanBeReopened(t *testing.T) {
 	v.submit("reason", "the archive needs it").says("Reopened version 1 of k.", "!ended key agreement")
 }
 
+func TestAKeyCanBeSuspendedBeforeTheRaise(t *testing.T) {
+	c := transporttest.Serve(t, vaulttest.StartAtLevel(t, 3, "n1"))
+	c.CreateKey("k", "ecdsa-p256")
+	c.CreateKey("old", "aes-256-gcm")
+	c.Propose(fsm.ChangeKey{Name: "old", Action: fsm.ActionDeactivate, Reason: "old"})
+	v := loggedIn(t, c, c.AdminCertificate)
+	v.get("").says("serves no application", "conclave level raise 6", "!The cluster is serving")
+	v.get("key?name=old").says("deactivated", "!has not answered")
+	v.get("key?name=k").follow("Suspend…").submit("reason", "stolen").says("Suspended")
+}
+
 func TestADenyOfSignOffHidesItFromACallerWhoMayDestroy(t *testing.T) {
 	c := transporttest.Start(t, "n1")
 	storedKey(t, c)

@@ -21,6 +21,8 @@ func (c clusterView) Verdict() verdict {
 		return verdict{"bad", "There is no leader, and no node uses keys."}
 	case c.GetLeaderless() != "":
 		return verdict{"bad", "There is no leader, so the cluster accepts no changes."}
+	case advice.ServesNoApplication(c.StatusReply):
+		return verdict{"bad", "The cluster serves no application until its feature level is raised."}
 	case c.Serving == 0 || c.Outage != "":
 		return verdict{"bad", "No node uses keys now: nothing is signed, decrypted or rotated."}
 	case c.Critical() > 0:

@@ -173,3 +173,7 @@ func refusesCertificate(text string) bool {
 	}
 	return false
 }
+
+// AwaitsRaise reports whether a call was refused because the cluster's feature level is too low to serve applications. The node has asked
+// its leader first, so every node gives that answer until a person raises the level.
+func AwaitsRaise(err error) bool { return Metadata(err)[MetaCause] == "level-too-low" }

@@ -54,6 +54,7 @@ var outcomes = map[string]struct {
 
 	"control.ErrInvalid":        {control.ErrInvalid, outcome{kind.InvalidArgument, codes.InvalidArgument, 2}},
 	"control.ErrBehind":         {control.ErrBehind, outcome{kind.Unavailable, codes.Unavailable, 6}},
+	"control.ErrLevelTooLow":    {control.ErrLevelTooLow, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"control.ErrUnavailable":    {control.ErrUnavailable, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"control.ErrDisk":           {control.ErrDisk, outcome{kind.Limit, codes.ResourceExhausted, 1}},
 	"control.ErrClock":          {control.ErrClock, outcome{kind.Unavailable, codes.Unavailable, 6}},

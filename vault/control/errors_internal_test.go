@@ -27,7 +27,7 @@ var names = map[string]error{
 	"bug": ErrBug, "material": hsm.ErrMaterial, "wrapped-key": hsm.ErrWrappedKey, "integrity": hsm.ErrIntegrity,
 	"wrong-key": guard.ErrWrongKey, "device": hsm.ErrDevice, "device-closed": hsm.ErrClosed, "dropped": hsm.ErrHandle, "usage-full": usage.ErrFull, "not-forwarded": guard.ErrNotForwarded,
 
-	"state-damaged": fsm.ErrDamaged,
+	"state-damaged": fsm.ErrDamaged, "level-too-low": ErrLevelTooLow,
 }
 
 // generalisations are the named errors that are special cases of another named error.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 )
 
 // ErrLevelTooLow reports that the cluster is below fsm.ServingLevel.
@@ -18,6 +19,7 @@ func (p *Plane) CheckServingLevel(ctx context.Context) error {
 		return nil
 	}
 	_, err := p.Current(ctx)
+	raise := suggest.Command("conclave level raise %d", fsm.ServingLevel)
 	switch s := p.State(); {
 	case s.ServesApplications():
 		return nil
@@ -25,9 +27,8 @@ func (p *Plane) CheckServingLevel(ctx context.Context) error {
 		return err
 	case err != nil:
 		return fmt.Errorf("%w; when node %s last heard, the cluster was at feature level %d, where it serves no application until "+
-			"an administrator runs: conclave level raise %d", err, p.Node, s.FeatureLevel(), fsm.ServingLevel)
+			"an administrator runs: %s", err, p.Node, s.FeatureLevel(), raise)
 	default:
-		return fmt.Errorf("%w; it is at level %d, and an administrator must run: conclave level raise %d",
-			ErrLevelTooLow, s.FeatureLevel(), fsm.ServingLevel)
+		return fmt.Errorf("%w; it is at level %d, and an administrator must run: %s", ErrLevelTooLow, s.FeatureLevel(), raise)
 	}
 }

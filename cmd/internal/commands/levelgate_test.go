@@ -45,6 +45,11 @@ func TestALowLevelServesOnlyWhatLeadsToTheRaiseOrStopsAKey(t *testing.T) {
 			}
 			run("status", 0, "warning: the cluster is at feature level")
 			run("node can-restart n1", kind.ExitUnavailable, "stop all nodes with the custodians present")
+			run("node can-restart n1", kind.ExitUnavailable, fmt.Sprint("no outage: conclave level raise ", level+1))
+			if level < fsm.FinishedLevel { // these levels have no sign-offs
+				run("key sign-off orders --withdraw --version 1", kind.ExitUsage, raiseCommand)
+				run("grant olga sign-off orders", kind.ExitUsage, raiseCommand)
+			}
 			gated := []string{
 				"encrypt orders --in " + message + " --out " + filepath.Join(dir, "ciphertext"), "key rotate orders",
 				"key create another --algorithm ed25519", "key destroy stolen", "key sign-off orders --below 2",

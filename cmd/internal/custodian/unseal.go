@@ -61,7 +61,7 @@ func (r UnsealReport) Text() string {
 	}
 	var b strings.Builder
 	if len(open) > 0 {
-		fmt.Fprintf(&b, "Unsealed: %s. Keys can be used there.\n", strings.Join(open, ", "))
+		fmt.Fprintf(&b, "Unsealed: %s.\n", strings.Join(open, ", "))
 	}
 	if len(waiting) > 0 {
 		still := "sealed"

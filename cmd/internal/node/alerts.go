@@ -183,3 +183,12 @@ func (n *node) alertGauges(p metrics.Scrape) {
 		p.Flag("conclave_alert", "1 while this node has raised an alert; conclave alerts says what to do.", is, "name", r.Name, "severity", r.Severity)
 	}
 }
+
+// levelTrouble is nodesocket.HealthReport.Level.
+func (n *node) levelTrouble() string {
+	what := alert.Describe(alert.LevelTooLow, alert.Facts{Summary: alert.Summary{FeatureLevel: n.replica.State().FeatureLevel()}})
+	if what == "" {
+		return ""
+	}
+	return what + ", and serves no application until an administrator runs: " + alert.Alert{Name: alert.LevelTooLow}.Rule().Next
+}

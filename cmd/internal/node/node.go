@@ -381,6 +381,7 @@ func (n *node) openHealth(context.Context) error {
 	}
 	limited := netutil.LimitListener(l, n.descriptors.Share(descriptors.Local))
 	n.health = nodesocket.New(limited, n.answers(), self.RosterNode().Fingerprint().Spoken("-"), n.leaderless)
+	n.health.Level = n.levelTrouble
 	n.health.Disk, n.health.Words = n.disk, func() []string { return wordsAt(n.replica.State(), self.RosterNode(), time.Now()) }
 	n.health.Logs = n.logsTrouble
 	program, _ := os.Executable() // if it is unknown, only deleted files are noticed

@@ -138,7 +138,7 @@ func checkLevel(ctx context.Context, c *client.Client) error {
 	}
 	why := fmt.Sprintf("the cluster is at feature level %d, and this command needs level %d; nothing was changed",
 		status.GetFeatureLevel(), fsm.ServingLevel)
-	try := fmt.Sprintf("upgrade every node (conclave help upgrade), then run: conclave level raise %d", fsm.ServingLevel)
+	try := "upgrade every node (conclave help upgrade), then run: " + suggest.Command("conclave level raise %d", fsm.ServingLevel)
 	return kind.New(kind.Unsupported, why, map[string]string{kind.MetaTry: try})
 }
 

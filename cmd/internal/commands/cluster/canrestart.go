@@ -19,7 +19,8 @@ the others can do without it, with a warning if it may stay sealed.
 The answer holds only for this moment, and does not stop anyone else from restarting another node. Restart one node at a time. See:
 conclave help upgrade.
 
-Exit codes: 0 yes, 3 there is no such node, 6 the quorum would be lost or no node answers, 7 a node would stay sealed.`,
+Exit codes: 0 yes, 3 there is no such node, 6 the quorum would be lost, no node answers, or the feature level is too low for this
+release, 7 a node would stay sealed.`,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			reply, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true})
 			if err != nil {

@@ -43,13 +43,13 @@ func levelRaise(e *cli.Env) *cobra.Command {
 		Use: "raise [LEVEL]", Short: "Raise the feature level once every node runs a release that supports it",
 		Long: `Upgrade all nodes, and then raise the feature level to enable the new protections and features.
 
-Without LEVEL the cluster goes to the next level, or stays where it is if there is no newer one. A cluster below level 6 serves no
-application, and one command takes it to 6. If the command is interrupted, repeat it.
+Without LEVEL the cluster goes to the next level, or stays where it is if there is no newer one. If its level is too low to serve
+applications, it goes to the first level that does. If the command is interrupted, repeat it.
 
 Every node must respond and support the level. This cannot be undone: an older release cannot read what the new level writes.
 
-The command also names the versions whose sign-offs the raise to level 6 has withdrawn, for as long as they are kept, and those whose
-destruction it has postponed.`,
+The command also names the versions whose sign-offs a raise has withdrawn, for as long as they are kept, and those whose destruction
+it has postponed.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req := &vaultpb.RaiseFeatureLevelRequest{RequestId: e.Flags.RequestID}
@@ -73,7 +73,7 @@ destruction it has postponed.`,
 				return err
 			}
 			if reply.GetFeatureLevel() < fsm.ServingLevel {
-				e.Say("warning: the cluster serves no application until you run: conclave level raise %d", fsm.ServingLevel)
+				e.Say("warning: nodes of this release serve no application below feature level %d", fsm.ServingLevel)
 			}
 			sayPostponed(e, reply)
 			return printRaise(cmd.Context(), e, c, reply)
@@ -86,7 +86,7 @@ func sayPostponed(e *cli.Env, reply *vaultpb.RaiseFeatureLevelReply) {
 	if len(reply.GetPostponed()) > 0 {
 		e.Say("destructions that were ordered before the raise to level %d wait their whole period again, so that callers can object",
 			fsm.ServingLevel)
-		e.Say("to stop one, run: conclave key cancel-destroy KEY --version N")
+		e.Say("conclave key show KEY has each date; to stop one, run: conclave key cancel-destroy KEY --version N")
 	}
 }
 

@@ -118,8 +118,13 @@ func (c *checkup) alerts(s *vaultpb.StatusReply) Result {
 			names = append(names, is.Name)
 		}
 	}
-	if slices.Sort(names); len(names) > 0 {
-		return warn(name, strings.Join(slices.Compact(names), ", "), "see what to do with: conclave alerts, and: conclave status")
+	slices.Sort(names)
+	found := strings.Join(slices.Compact(names), ", ")
+	switch {
+	case advice.ServesNoApplication(s): // no other check shows it, because the nodes are healthy
+		return fail(name, found, "no application is served until an administrator runs: "+alert.Alert{Name: alert.LevelTooLow}.Rule().Next)
+	case found != "":
+		return warn(name, found, "see what to do with: conclave alerts, and: conclave status")
 	}
 	return good(name, "none that this caller may see")
 }

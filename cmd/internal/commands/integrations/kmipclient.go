@@ -127,7 +127,7 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 	_, err = c.ChangeGrants(cmd.Context(), &vaultpb.ChangeGrantsRequest{Add: []*vaultpb.Grant{grant}, Reason: "KMIP client"})
 	if err != nil && kind.Of(err) != kind.AlreadyExists {
 		e.Say("the certificate is in %s, but its folder is not granted yet; to finish, run:", site.dir)
-		e.Say("  %s", suggest.Command("conclave grant %s %s %s", name, strings.Join(actions, ","), site.folder))
+		e.Say("  %s", suggest.Command("conclave grant %s %s %s", suggest.Grantee(name), strings.Join(actions, ","), site.folder))
 		return err
 	}
 	demandUniqueNames(cmd.Context(), e, c, o.product, site.folder)

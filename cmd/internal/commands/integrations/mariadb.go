@@ -96,7 +96,7 @@ func (o onboarding) runForMariaDB(e *cli.Env, cmd *cobra.Command, c *client.Clie
 	_, err = c.ChangeGrants(ctx, &vaultpb.ChangeGrantsRequest{Add: []*vaultpb.Grant{grant}, Reason: "MariaDB server"})
 	if err != nil && kind.Of(err) != kind.AlreadyExists {
 		e.Say("the settings are in %s, but the folder is not granted yet; to finish, run:", site.settings)
-		e.Say("  %s", suggest.Command("conclave grant %s %s %s", site.name, fsm.OpFetch.Verb(), site.folder))
+		e.Say("  %s", suggest.Command("conclave grant %s %s %s", suggest.Grantee(site.name), fsm.OpFetch.Verb(), site.folder))
 		return err
 	}
 	demandUniqueNames(ctx, e, c, mariaDB, site.folder)

@@ -199,7 +199,7 @@ func (u userChange) update(ctx context.Context, e *cli.Env, c *client.Client, re
 		for _, name := range u.add {
 			if strings.Contains(name, ",") { // the label would list its parts, which are other people
 				return nil, cli.BadArgument(fmt.Sprintf("the label users cannot hold %q, because commas separate its names", name),
-					suggest.Command("conclave grant %s user %s", name, req.GetName()))
+					suggest.Command("conclave grant %s user %s", suggest.Grantee(name), req.GetName()))
 			}
 			if !slices.Contains(users, name) {
 				users = append(users, name)

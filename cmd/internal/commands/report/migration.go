@@ -278,7 +278,7 @@ func (p *planner) rulesAnew(k *vaultpb.Key, m *move) (denies, grants []string) {
 			}) {
 				continue
 			}
-			rule := suggest.Args("%s %s %s %s", g.Who, next.Verb(), m.NewName, conditionFlags(g.Rule))
+			rule := suggest.Args("%s %s %s %s", suggest.Grantee(string(g.Who)), next.Verb(), m.NewName, conditionFlags(g.Rule))
 			if g.Deny {
 				denies = append(denies, suggest.Command("conclave deny %s", rule))
 			} else {

@@ -44,6 +44,7 @@ type Server struct {
 	Words    func() []string // see HealthReport
 	Logs     func() string   // the same
 	Host     func() string   // the same
+	Level    func() string   // the same; it may be nil
 }
 
 // Headers beside every answer, for which the protocol for health has no place: the fingerprint of the node's keys, and what is wrong with its disk.
@@ -58,6 +59,9 @@ const logsHeader = "conclave-logs-bin"
 // hostHeader has HealthReport.Host. It is sent even if it is empty, so only release 0.4 and older omit it.
 const hostHeader = "conclave-host-bin"
 
+// levelHeader has HealthReport.Level.
+const levelHeader = "conclave-level"
+
 // whyHeader carries the reason of a no.
 const whyHeader = "conclave-why"
 
@@ -70,6 +74,9 @@ func New(l net.Listener, answers *transport.Health, fingerprint string, why func
 			header := metadata.Pairs(fingerprintHeader, fingerprint, diskHeader, h.Disk.Report().Trouble(), logsHeader, h.Logs())
 			header.Set(wordsHeader, h.Words()...)
 			header.Set(hostHeader, h.Host())
+			if h.Level != nil {
+				header.Set(levelHeader, h.Level())
+			}
 			reply, err := answer(ctx, q)
 			if checked, ok := reply.(*healthpb.HealthCheckResponse); ok && checked.GetStatus() != healthpb.HealthCheckResponse_SERVING {
 				header.Set(whyHeader, cmp.Or(unable(answers.Ready()), why(ctx)))
@@ -202,6 +209,9 @@ type HealthReport struct {
 	Logs string `json:"logs,omitempty"`
 	// Host says that its HSM keeps failing, or that its program or a library was replaced after it started.
 	Host string `json:"host,omitempty"`
+	// Level says that the cluster's feature level is too low to serve applications. The node still counts as serving, because a load
+	// balancer must lead administrators to it.
+	Level string `json:"level,omitempty"`
 }
 
 // healthMeanings say what SERVING means for each value of --service.
@@ -213,7 +223,11 @@ var healthMeanings = map[string]string{
 
 // ForPeople says which service the status is about, because a sealed node is SERVING as a process.
 func (r HealthReport) ForPeople() any { // any: cli.Env.Print looks for this signature
-	r.Status = fmt.Sprintf("%s for service %q: %s", r.Status, r.Service, healthMeanings[r.Service])
+	meaning := healthMeanings[r.Service]
+	if r.Service == "serving" && r.Level != "" {
+		meaning = "the node answers administrators, but no application"
+	}
+	r.Status = fmt.Sprintf("%s for service %q: %s", r.Status, r.Service, meaning)
 	return r
 }
 
@@ -253,6 +267,7 @@ func AskHealth(ctx context.Context, cfg config.Config, service string) (HealthRe
 		KeyWords: keyWords, Trouble: trouble, Words: said.Get(wordsHeader), Logs: strings.Join(said.Get(logsHeader), ""),
 		Node: cfg.Node, Service: service, Status: healthpb.HealthCheckResponse_SERVING.String(), Host: host,
 		Fingerprint: strings.Join(said.Get(fingerprintHeader), ""), Disk: strings.Join(said.Get(diskHeader), ""),
+		Level: strings.Join(said.Get(levelHeader), ""),
 	}, nil
 }
 

@@ -151,8 +151,8 @@ func Next(w io.Writer, begun *recovery.Begun) {
 		say(w, "  conclave client-cert revoke --role user --name NAME # the administrator: repeat revocations that were lost")
 	}
 	if !now.ServesApplications() { // before the release, which a lower level refuses
-		say(w, "  conclave level raise %d                              # the administrator: no application is served until then",
-			fsm.ServingLevel)
+		say(w, "  %-51s # the administrator: no application is served until then",
+			suggest.Command("conclave level raise %d", fsm.ServingLevel))
 	}
 	if now.Cluster().Hold != nil {
 		say(w, "  conclave key release                                # the administrator: release the keys that were not revoked")
