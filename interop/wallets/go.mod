@@ -11,9 +11,9 @@ require (
 	github.com/conclave-vault/conclave/interop v0.0.0
 	github.com/ethereum/go-ethereum v1.17.10
 	github.com/gagliardetto/solana-go v1.26.0
-	go.etcd.io/bbolt v1.5.0
+	go.etcd.io/bbolt v1.5.1
 	golang.org/x/sync v0.25.0
-	google.golang.org/grpc v1.85.0
+	google.golang.org/grpc v1.85.1
 	pgregory.net/rapid v1.3.0
 )
 
