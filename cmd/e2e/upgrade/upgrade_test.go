@@ -141,8 +141,8 @@ func (u *upgrade) advises(cli shell, level uint32) {
 	u.t.Helper()
 	text, status := cli.exits(0, "", "status"), decode[levelStatus](cli, "status")
 	want := level != 0
-	if status.RaisableTo != level || slices.ContainsFunc(status.Notices, namesRaise) != want || namesRaise(text.Stderr) != want ||
-		slices.ContainsFunc(status.Warnings, namesRaise) {
+	if status.RaisableTo != level || slices.ContainsFunc(status.Warnings, namesRaise) != want || namesRaise(text.Stderr) != want ||
+		slices.ContainsFunc(status.Notices, namesRaise) {
 		u.t.Fatalf("a raise to level %d is possible (0: none), and the status says %+v\n%s", level, status, text.Stderr)
 	}
 }
