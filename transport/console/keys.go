@@ -130,7 +130,7 @@ func (v *visit) offerChanges(view *keyView) error {
 		}
 		view.Changes = append(view.Changes, o)
 	}
-	if view.Key.GetKind() == "" { // it is destroyed
+	if view.GetKind() == "" { // it is destroyed
 		return nil
 	}
 	view.Sets = map[string]bool{}

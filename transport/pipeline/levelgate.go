@@ -11,8 +11,8 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
-// checkLevel refuses a call that a cluster below fsm.ServingLevel does not serve. Every protocol calls the API through the pipeline, so this
-// is the only gate. Leases, health checks and the cluster's own keys do not pass it, because the calls that lead to the raise need them.
+// checkLevel refuses a call that a cluster below fsm.ServingLevel does not serve. Every protocol calls the API through the pipeline, so
+// this is the only gate. Leases, health checks and the cluster's own keys do not pass it, because the calls before the raise need them.
 func (s *Pipeline) checkLevel(ctx context.Context, method string, request proto.Message) error {
 	if _, ofAPI := s.api.Methods[method]; !ofAPI || s.door.state().ServesApplications() {
 		return nil

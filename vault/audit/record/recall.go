@@ -27,8 +27,8 @@ func (k *Keeper) Covers(s *fsm.State, since fsm.Time) (bool, error) {
 	return err == nil && oldest.Time.Before(since), err
 }
 
-// RaiseToServingLevel returns the event of the raise to fsm.ServingLevel, or the zero Event if the nodes have none from a time on. It checks
-// no rights. It does not use the index of subjects, which needs the whole log, so only damage after that time can make it fail.
+// RaiseToServingLevel returns the event of the raise to fsm.ServingLevel, or the zero Event if the nodes have none from a time on. It
+// checks no rights. It does not use the index of subjects, which needs the whole log, so only damage after that time can make it fail.
 func (k *Keeper) RaiseToServingLevel(ctx context.Context, s *fsm.State, since fsm.Time) (fsm.Event, error) {
 	q := EventQuery{Actions: []string{string(fsm.ActionOf(fsm.RaiseFeatureLevel{}))}, Since: since.Time()}
 	for end := s.Tree().Size; ; {
