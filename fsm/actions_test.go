@@ -19,7 +19,7 @@ func TestEveryActionIsWhole(t *testing.T) {
 			t.Errorf("%q does not say what is done to what", d.Action)
 		}
 		if d.Does == "" || d.Who == fsm.ByItself && (d.Writes() || d.Uses() ||
-			d.Traits&^(fsm.Level2|fsm.Level3|fsm.Level5|fsm.Level6|fsm.RestoreTraits) != 0) {
+			d.Traits&^(fsm.Level2|fsm.Level3|fsm.Level5|fsm.Level6|fsm.Level7|fsm.RestoreTraits) != 0) {
 			t.Errorf("%s needs words for people, and nobody asks for what follows by itself", d.Action)
 		}
 		if d.Who == fsm.Members != (d.Has(fsm.Reported) && d.Who != fsm.Leaders) {

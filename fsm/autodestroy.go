@@ -3,17 +3,45 @@ package fsm
 import (
 	"cmp"
 	"slices"
+	"time"
 )
 
 // isRetiredByClass reports whether the auto_destroy setting of class c applies to version v. If it does, the version is destroyed
 // automatically some time after it is finished, which means that no data needs it any more.
 func (k *Key) isRetiredByClass(c *Class, v *KeyVersion) bool {
+	return c.AutoDestroy != 0 && k.mayRetire(c, v)
+}
+
+// mayRetire reports whether the schedule may begin the destruction of a version, for a class or for the retirement of a folder.
+func (k *Key) mayRetire(c *Class, v *KeyVersion) bool {
 	inService := v.State > StatePreActive && v.State < StateDestroyScheduled
 	if !inService && (!v.DestructionInterrupted() || v.keepEvidence(c) != nil) {
 		return false
 	}
 	mayHaveCertificates := k.Issues != "" && v.IssuedUntil.IsZero()
-	return c.AutoDestroy != 0 && !mayHaveCertificates && k.Kind().AutoDestroy && !k.Name.Own() && !k.mayBeInCloud(v)
+	return !mayHaveCertificates && k.Kind().AutoDestroy && !k.Name.Own() && !k.mayBeInCloud(v)
+}
+
+// earliestRetirement returns the earliest time at which the schedule begins a version's waiting period, or zero if it never does. The date
+// of a folder's retirement replaces the date of the class, because approvers have agreed to it.
+func (k *Key) earliestRetirement(c *Class, v *KeyVersion) Time {
+	switch {
+	case v.RetiresWithFolder() && k.mayRetire(c, v):
+		return v.SignOff.WaitFrom
+	case k.isRetiredByClass(c, v):
+		if f := k.finish(c, v, 0); f.By != "" {
+			return f.At.Add(c.AutoDestroy)
+		}
+	}
+	return 0
+}
+
+// retirementWait returns the length of the waiting period that the schedule begins at the given time.
+func (v *KeyVersion) retirementWait(c *Class, begins Time) time.Duration {
+	if v.RetiresWithFolder() {
+		return max(c.MinDestroyWait, v.SignOff.DestroyFrom.Sub(begins))
+	}
+	return c.MinDestroyWait
 }
 
 // DestructionInterrupted reports whether the version was scheduled for destruction because no data needed it, but the destruction date has
@@ -27,9 +55,13 @@ func (v *KeyVersion) DestructionInterrupted() bool {
 }
 
 // AwaitsOfficer reports whether a version's destruction is waiting for a person to act. That is the case if the destruction is scheduled
-// but has no date, and the class's auto_destroy setting will not set one.
+// but has no date, and neither the class's auto_destroy setting nor the retirement of its folder will set one.
 func (s Schedule) AwaitsOfficer(k *Key, v *KeyVersion) bool {
-	return v.State == StateDestroyScheduled && v.DestroyAt.IsZero() && !k.isRetiredByClass(s.state.Classes().Record(k.Class), v)
+	if v.State != StateDestroyScheduled || !v.DestroyAt.IsZero() {
+		return false
+	}
+	class := s.state.Classes().Record(k.Class)
+	return !k.mayRetire(class, v) || (class.AutoDestroy == 0 && !v.RetiresWithFolder())
 }
 
 // AutoDestructions returns the expected destruction dates of the key's finished versions, which are those that no data needs any more. The
@@ -72,20 +104,23 @@ func (c Class) demandAutoDestroyApprovals(x *execution) error {
 	return x.need("class "+c.Name+" destroys versions without asking again", x.state.Approvals().For(ActionDestroy.Deed(), &c)...)
 }
 
-// retire carries out auto_destroy for a version that no data needs any more. It deactivates the version and schedules its destruction. It
-// asks for no approvals, because they were given when auto_destroy was set on the class.
+// retire deactivates a version that no data needs any more, and schedules its destruction. It asks for no approvals, because they were
+// given when auto_destroy was set on the class, or when the folder's retirement was ordered.
 func (k Key) retire(x *execution, n Version) error {
 	if err := k.openBarrier(x); err != nil {
 		return err
 	}
 	class := x.state.Classes().Record(k.Class)
 	order := ChangeKey{Name: k.Name, Version: n, Action: ActionDeactivate, Reason: "auto_destroy of class " + class.Name, IfFinished: true}
+	if v := k.VersionRecord(n); v.RetiresWithFolder() {
+		order.Reason = retirementReason(v.SignOff.Retirement)
+	}
 	if _, applies := targetOf(order, *k.VersionRecord(n)); applies {
 		order.applyScheduledChange(x, k)
 		k, _ = x.state.Key(k.Name)
 	}
 	order.Action = ActionDestroy
-	order.After = class.MinDestroyWait
+	order.After = k.VersionRecord(n).retirementWait(class, x.state.now)
 	order.applyScheduledChange(x, k)
 	return nil
 }

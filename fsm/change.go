@@ -43,6 +43,8 @@ type ChangeKey struct {
 	// UnlessKept is for a deactivation or a destruction by a job: it is refused if the version is kept. See
 	// KeyVersion.DestroyUnlessKept.
 	UnlessKept bool `cbor:"11,keyasint,omitempty" level:"6"`
+	// Unneeded is for a destruction: the caller states that no data needs the versions. A call during the wait still holds it.
+	Unneeded bool `cbor:"12,keyasint,omitempty" level:"7"`
 }
 
 func (c ChangeKey) key() KeyName { return c.Name }
@@ -73,7 +75,8 @@ func (c ChangeKey) apply(x *execution) error {
 	if err == nil && c.Action == ActionReopen {
 		fit, err = k.versionsWithinPeriod(x, fit)
 	}
-	err = cmp.Or(err, c.checkObject(x, k), c.checkFinished(x, &k, fit), c.checkNotKept(x, &k, fit), c.checkInUse(x, &k))
+	err = cmp.Or(err, c.checkObject(x, k), c.checkFinished(x, &k, fit), c.checkNotKept(x, &k, fit), c.checkOverrulesNobody(x, &k, fit),
+		c.checkInUse(x, &k), c.checkUnneeded(x, &k))
 	if err != nil {
 		return err
 	}
@@ -119,6 +122,7 @@ func (c ChangeKey) replayTransition(r *restore) Taken {
 	c.OverrideInUse = false // the destruction must be ordered again, and the backup may be of a lower feature level
 	c.IfFinished = false    // the sign-off may be lost
 	c.UnlessKept = false    // evidence from after the order may be here already
+	c.Unneeded = false      // the command that gives the destruction a date must say so again
 	if c.Action == ActionSuspend {
 		r.cannot(c.supersedes(r.execution)...)
 	}

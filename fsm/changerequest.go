@@ -75,6 +75,9 @@ type Consent struct {
 // ExpiresAt is when it can no longer be executed.
 func (r *ChangeRequest) ExpiresAt() Time { return Time(r.Expires) }
 
+// OpenedAt is when the request was opened.
+func (r *ChangeRequest) OpenedAt() Time { return r.ExpiresAt().Add(-RequestLife) }
+
 // Open reports whether it can be approved and executed at a time.
 func (r *ChangeRequest) Open(now Time) bool { return r.Ended == "" && now.Before(r.ExpiresAt()) }
 
@@ -138,7 +141,7 @@ func (x *execution) approved() error {
 	if !as.Approved(r) {
 		return r.waiting(x.state)
 	}
-	x.cleared = true
+	x.cleared, x.askedAt = true, r.OpenedAt()
 	if err := x.entry.Command.apply(x); err != nil {
 		panic(fmt.Sprintf("fsm: index %d: %s passed on a copy of the state, and not on the state: %v", x.index, x.deed.Action, err))
 	}

@@ -26,7 +26,8 @@
 //	AWS's APIs and Tang    awscredential, tang, tangnetworks
 //	dates and destruction  schedule, duecommand, ending, erasure, inuse, tombstone, finished, signoff, signoffgrant, reopen, steps,
 //	                       rollover, autodestroy, renewal, renewaldates, renewalorder, versionlimit
-//	a version's fate       fate, fatecauses, fatereports, faterestore, fatelevels, fatedates, signoffrange
+//	a version's fate       fate, fatecauses, fatereports, faterestore, fatelevels, fatedates, signoffrange, personalorder
+//	a folder's retirement  retirement, retirementchoice, retirementsteps
 //	classes                classes, classcommands, classcontrols, classorder, classvalid, admission, skipped
 //	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch
 //	use budgets            budget, budgetview, reserve, uses, useaccount, usecommands

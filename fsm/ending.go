@@ -24,7 +24,7 @@ type Loss struct {
 	Done    bool // it has happened
 	// Final marks a coming deactivation after which no version takes over, so that the whole key stops signing and encrypting.
 	Final bool
-	// ByClass marks the retirement and the destruction that auto_destroy has yet to order.
+	// ByClass marks the retirement and the destruction that auto_destroy, or the retirement of a folder, has yet to order.
 	ByClass bool
 }
 
@@ -175,8 +175,12 @@ func (s Schedule) NeverUsed(k *Key, v KeyVersion) bool {
 	if v.State == StatePreActive {
 		v.State = StateActive
 	}
-	recorded := !s.state.ledger.Since.After(v.CreatedAt.Add(ledgerStart)) && !s.state.cluster.Unaccounted.After(v.CreatedAt)
-	return recorded && k.Issues == "" && k.ShowsWrites(&v)
+	return s.state.recordsWholeLife(&v) && k.Issues == "" && k.ShowsWrites(&v)
+}
+
+// recordsWholeLife reports whether the ledger has recorded uses since the version was created, without losing entries.
+func (s *State) recordsWholeLife(v *KeyVersion) bool {
+	return !s.ledger.Since.After(v.CreatedAt.Add(ledgerStart)) && !s.cluster.Unaccounted.After(v.CreatedAt)
 }
 
 // FinishedBy reports whether a version is expected to be finished at a time, and nobody has called it since it was. The primary

@@ -72,6 +72,9 @@ type Cluster struct {
 
 	// PasskeyAddress is the origin of the console in which passkeys are used, such as https://vault.example.com; empty: none is set.
 	PasskeyAddress string `cbor:"70,keyasint,omitempty" level:"3"`
+
+	// Retirements are the retirements of folders, and their cancellations, that have not reached every key yet. The oldest comes first.
+	Retirements []Retirement `cbor:"71,keyasint,omitempty" level:"7"`
 }
 
 // FormerNode is a node that was removed.
@@ -361,6 +364,12 @@ type KeyVersion struct {
 	DestroyUnlessKept bool `cbor:"38,keyasint,omitempty" level:"6"`
 	// AgreementStopped reports that an ECDH version was deactivated below feature level 6, and has not been reopened.
 	AgreementStopped bool `cbor:"39,keyasint,omitempty" level:"6"`
+	// DestroyUnlessAsked reports that a person has ordered the destruction, and that a later call or keep holds it. Objection is the cause
+	// of the first such call or keep. See personalorder.go.
+	DestroyUnlessAsked bool      `cbor:"40,keyasint,omitempty" level:"7"`
+	Objection          FateCause `cbor:"41,keyasint,omitempty" level:"7"`
+	// DeclaredUnneeded reports that the destruction was ordered with ChangeKey.Unneeded.
+	DeclaredUnneeded bool `cbor:"42,keyasint,omitempty" level:"7"`
 }
 
 // Suspension is the order that suspended a version. It keeps a deactivated one from decrypting until its key is resumed. NIST SP 800-57 has no way from deactivated to suspended, so it stands beside the state.

@@ -99,6 +99,7 @@ func (c BeginEpoch) apply(x *execution) error {
 	}
 	if !c.Complete || c.Newcomer != nil {
 		c.endNothing(x)
+		x.endRetirements("", "a new epoch began, and a lost entry may have cancelled it")
 		x.state.cluster.Unaccounted = x.state.now
 		x.state.ledger.Since = x.state.now // nobody may read "unused" of a key that was used in what is lost
 	}

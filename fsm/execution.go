@@ -23,6 +23,7 @@ type execution struct {
 	asked   bool   // whether the class wants approvals, see demand
 	probe   *Needs // not nil: the command runs on a copy, and says here which approvals it needs
 	cleared bool   // it has them
+	askedAt Time   // when the request for them was opened; zero if the command needed none
 	alone   bool   // nobody serves the state: see Machine.ApplyAlone
 	first   Time   // of what is applied again: when the lost epoch had it
 	stop    error  // the node must stop here, see halt

@@ -8,7 +8,8 @@ import (
 // This file has every state transition that decides whether an old key version is destroyed. A version is finished once no data needs it.
 // It is kept if there is evidence that data still needs it. It is held if its scheduled destruction was stopped. The rule is:
 //
-//	No job's range and no schedule destroys a held or kept version.
+//	No job's range and no schedule destroys a held or kept version, and a call during the wait holds every destruction
+//	unless a person has overridden that, or has ordered it for a compromised version.
 //
 //	                signOff, or its data               beginWait                 its date comes, and
 //	                lifetime ends                                                holdIfNeeded finds no cause
@@ -35,12 +36,14 @@ import (
 // The constants of FateCause say which causes are evidence that a version is needed, and which are only doubts. What can hold a destruction
 // depends on who ordered the destruction:
 //
-//	ordered by                 its condition      it begins from   it is held when the version is
-//	a class with auto_destroy  DestroyIfFinished  FINISHED         called, no longer finished, or in use
-//	a job that retires         DestroyIfFinished  FINISHED         called, no longer finished, or in use
-//	a job's idle time, a trim  DestroyUnlessKept  any but KEPT     called, kept, or in use
-//	a person, by name          none               any              in use
-//	a person, with override    InUseOverridden    any              never
+//	ordered by                 its condition       it begins from        it is held when the version is
+//	a class with auto_destroy  DestroyIfFinished   FINISHED              called, no longer finished, or in use
+//	a folder's retirement      DestroyIfFinished   FINISHED              the same, or when the retirement is cancelled
+//	a job that retires         DestroyIfFinished   FINISHED              called, no longer finished, or in use
+//	a job's idle time, a trim  DestroyUnlessKept   any but KEPT or HELD  called, kept, or in use
+//	a person, by name          DestroyUnlessAsked  any                   called or kept after the order, or in use
+//	a person, below level 7    none                any                   in use
+//	a person, with override    InUseOverridden     any                   never
 //
 // State.whyInUse decides whether a version is "in use". A version never counts as in use if it is compromised, or if its class lacks
 // protect_in_use.
@@ -49,7 +52,8 @@ import (
 // the event itself.
 //
 // Feature levels below 6 have no kept versions, and fatelevels.go has their rules. fatereports.go and signoffrange.go decide what a node
-// reports and proposes. fatedates.go computes the dates that users see.
+// reports and proposes. personalorder.go has the terms of a person's order, and retirement.go those of a folder's retirement.
+// fatedates.go computes the dates that users see.
 
 // signOff records the statement that no data needs this old version any more, which makes the version finished. byName is true if the
 // command named this version, and false if it gave a range of versions. A range never includes a kept version, because Schedule.Covers
@@ -62,8 +66,8 @@ func (v *KeyVersion) signOff(x *execution, byName bool) {
 	}
 	// The sign-off ends a hold, so that a class with auto_destroy can schedule the destruction again.
 	//
-	// A sign-off of a range also ends the hold, if the version is held but not kept. That is a fault, but the rules of level 6 can no
-	// longer change. Proposers avoid it by ending the range before such a version: see Schedule.FirstHeldVersion.
+	// From HoldLevel on, a range skips a held version. At level 6 it ends the hold if the version is not kept, so proposers end the range
+	// before such a version: see Schedule.FirstHeldVersion.
 	if v.DestroyIfFinished && x.state.keepsVersions() {
 		v.Held = nil
 	}
@@ -119,6 +123,9 @@ func (v *KeyVersion) addEvidence(x *execution, evidence Keep) {
 		evidence.At = cmp.Or(evidence.At, x.first, x.state.now)
 		v.Kept = &evidence
 	}
+	if v.awaitsObjections() && !v.DestroyAt.IsZero() {
+		v.Objection = cmp.Or(v.Objection, evidence.Cause)
+	}
 	// Mark the entry as a restriction, so that its event is saved beside the backups.
 	x.state.restriction = x.index
 }
@@ -138,19 +145,24 @@ func (k *Key) keepOnRequest(x *execution, n Version, reason string) {
 // IfFinished or UnlessKept.
 //
 // The version's state and date are set elsewhere, by the function named "changed" in transitions.go.
-func (v *KeyVersion) beginWait(order ChangeKey) {
+func (v *KeyVersion) beginWait(x *execution, order ChangeKey) {
+	v.endWait()
 	v.DestroyIfFinished = order.IfFinished
 	v.DestroyUnlessKept = order.UnlessKept
 	v.InUseOverridden = order.OverrideInUse
-	v.Held = nil
+	v.DestroyUnlessAsked = x.state.isPersonalOrder(order)
+	v.DeclaredUnneeded = order.Unneeded
 }
 
-// endWait clears a version's conditions for destruction, and any hold, when the destruction is cancelled. The caller must then call
-// keepCancelled.
+// endWait clears a version's conditions for destruction, and any hold. If a person has cancelled the destruction, the caller must then
+// call keepAfterCancelledDestroy.
 func (v *KeyVersion) endWait() {
 	v.DestroyIfFinished = false
 	v.DestroyUnlessKept = false
 	v.InUseOverridden = false
+	v.DestroyUnlessAsked = false
+	v.Objection = ""
+	v.DeclaredUnneeded = false
 	v.Held = nil
 }
 
@@ -186,6 +198,9 @@ func (k *Key) holdIfNeeded(x *execution, n Version, caller Actor) bool {
 		Detail: "destroy_at=" + stampOrNone(v.DestroyAt) + " in_use=" + string(cause),
 	})
 	v.Held = &HeldDestruction{Cause: cause, Wait: max(v.DestroyAt.Sub(v.ChangedAt), 0)}
+	if x.state.holdsPersonalOrders() && cause != BecauseUnrecorded && cause != BecauseHandedOut {
+		v.Held.Caller = caller
+	}
 	v.DestroyAt = 0
 	k.putVersion(x, v)
 	return true
@@ -209,6 +224,10 @@ func (s Schedule) causeToHold(k *Key, v *KeyVersion, at Time) (cause FateCause, 
 		return BecauseUnfinished, "it is no longer finished"
 	case v.DestroyUnlessKept && s.Kept(k, v) != nil:
 		return BecauseUnfinished, "it is kept"
+	case v.DestroyIfFinished && s.isRetirementCancelled(k, v):
+		return BecauseUnfinished, "the retirement of its folder was cancelled"
+	case v.awaitsObjections():
+		return s.causeToHoldPersonalOrder(k, v, at)
 	}
 	return "", ""
 }
@@ -277,7 +296,7 @@ func (k *Key) withdrawIfCalled(x *execution, used UsedVersion) bool {
 	switch {
 	case wasSignedOff && used.Asked:
 		k.withdrawSignOff(x, used.Version, BecauseAsked, used.By, "a caller with the right asked for it")
-	case wasSignedOff && used.At.After(v.SignOff.At):
+	case wasSignedOff && used.At.After(cmp.Or(v.SignOff.Since, v.SignOff.At)):
 		k.withdrawSignOff(x, used.Version, BecauseUsed, used.By, "it was used")
 	default:
 		return false
@@ -285,15 +304,20 @@ func (k *Key) withdrawIfCalled(x *execution, used UsedVersion) bool {
 	return true
 }
 
-// keepIfCalled handles a reported call that has not withdrawn a sign-off. It marks the version as kept if a job or a class has scheduled
-// its destruction, or if its data lifetime is over.
+// keepIfCalled handles a reported call that has not withdrawn a sign-off. It marks the version as kept if the call holds its
+// destruction, or if its data lifetime is over.
 func (k *Key) keepIfCalled(x *execution, used UsedVersion) {
 	v := k.VersionRecord(used.Version)
-	if used.Asked && v.DestroysConditionally() && x.state.Schedule().Kept(k, v) == nil {
+	firstEvidence := v.DestroysConditionally() && x.state.Schedule().Kept(k, v) == nil
+	objects := v.awaitsObjections() && !v.DestroyAt.IsZero()
+	switch at := min(used.At, x.state.now); {
+	case used.Asked && (firstEvidence || objects):
 		k.keep(x, used.Version, Keep{Cause: BecauseAsked, Caller: used.By}, "a caller with the right asked for it")
-		return
+	case objects && at.After(v.ChangedAt): // on a node that had not heard of the order yet
+		k.keep(x, used.Version, Keep{Cause: BecauseUsed, Caller: used.By}, "it was used")
+	default:
+		k.keepIfReadLate(x, used.Version, at, used.By)
 	}
-	k.keepIfReadLate(x, used.Version, min(used.At, x.state.now), used.By)
 }
 
 // keepIfReadLate marks a version as kept if it was used to read data after its data lifetime had ended. Such a read shows that the lifetime

@@ -26,13 +26,14 @@ const (
 	BecauseWritten  FateCause = "written"  // the version protected new data after it was replaced: see Schedule.WriteMissedByRewrapAt
 	BecausePrimary  FateCause = "primary"  // the version became the primary version again
 	BecauseRestored FateCause = "restored" // the cluster lost log entries, which may have withdrawn the sign-off
+	BecauseRecalled FateCause = "recalled" // a person cancelled the retirement of the key's folder
 )
 
 // These causes stop a scheduled destruction, which is then held. BecauseUsed and BecauseAsked can do that too.
 const (
 	BecauseHandedOut  FateCause = "handed-out" // clients keep a copy of the secret, and may fetch it only when they start
 	BecauseUnrecorded FateCause = "unrecorded" // the record of uses may be incomplete for the period of protect_in_use
-	BecauseUnfinished FateCause = "unfinished" // a job or a class ordered the destruction on a condition that is now false
+	BecauseUnfinished FateCause = "unfinished" // the destruction was ordered on a condition that is now false
 )
 
 // keepRanks decides which cause is recorded when there are two reasons to keep a version: the higher rank wins. A late read ranks lowest,

@@ -86,7 +86,7 @@ func (s Schedule) fate(k *Key, class *Class, v *KeyVersion, step KeyStep, now Ti
 	case step.Kind == DueDestroy && hasDate && !s.willBeHeld(k, v, now):
 		f.StopsAt, f.DestroyAt = k.stopsAt(class, v, due), step.Until
 	case step.Kind == DueRetire && hasDate:
-		f.StopsAt, f.DestroyAt, f.retiresAt = k.stopsAt(class, v, due), due.Add(class.MinDestroyWait), due
+		f.StopsAt, f.DestroyAt, f.retiresAt = k.stopsAt(class, v, due), due.Add(v.retirementWait(class, due)), due
 	case f.Kept != nil:
 	case step.Kind == DueDestroy:
 		f.WaitsFor = WaitOfficer
@@ -152,7 +152,7 @@ func (k *Key) predictAfterRotation(class *Class, v KeyVersion) Sequel {
 
 // alignLossesWithFates corrects coming, the list of future dates on which a key's versions lose a use, so that it agrees with
 // Schedule.Fates. It removes destructions that will be held, and moves those that are postponed. It adds the retirements and destructions
-// that the class's auto_destroy has yet to order, and removes any date that would come after a version's retirement.
+// that the schedule has yet to order, and removes any date that would come after a version's retirement.
 func (s Schedule) alignLossesWithFates(k *Key, class *Class, coming []Loss, now Time) []Loss {
 	coming = slices.DeleteFunc(coming, func(l Loss) bool {
 		return l.Kind == DueDestroy && s.willBeHeld(k, k.VersionRecord(l.Version), now)
@@ -162,7 +162,8 @@ func (s Schedule) alignLossesWithFates(k *Key, class *Class, coming []Loss, now 
 			coming[i].At = s.DestructionDate(k.VersionRecord(l.Version))
 		}
 	}
-	if class.AutoDestroy == 0 || k.Primary == 1 {
+	withFolder := slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.RetiresWithFolder() })
+	if (class.AutoDestroy == 0 && !withFolder) || k.Primary == 1 {
 		return coming
 	}
 	fates := s.Fates(k, now)

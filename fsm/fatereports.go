@@ -18,6 +18,9 @@ type Refusal struct {
 func (s Schedule) BuildRefusalReport(r Refusal, k *Key, v *KeyVersion, now Time) (used UsedVersion, send bool) {
 	used = UsedVersion{Key: k.ID, Version: v.Version}
 	switch {
+	case r.Searched && k.searchObjects(v):
+		used.Asked = true
+		used.By = r.Caller
 	case r.Searched && !v.SignedOff(): // a failed search is weak evidence: it may have been meant for any version, or for none
 		return used, false
 	case !s.state.keepsVersions():
@@ -34,11 +37,21 @@ func (s Schedule) BuildRefusalReport(r Refusal, k *Key, v *KeyVersion, now Time)
 	return used, s.mustReportRefusal(k, v, now)
 }
 
+// SearchCounts reports whether a failed search that had to leave a version out is evidence about that version. Such a search may have been
+// meant for any version that it skipped, or for none.
+func (k *Key) SearchCounts(v *KeyVersion) bool { return v.SignedOff() || k.searchObjects(v) }
+
+// searchObjects reports whether a failed search holds a person's order to destroy the version. It does if the key decrypts, because a
+// failed decryption is rare and its data would be lost. A wrong MAC can come from anyone, so it counts only against a sign-off.
+func (k *Key) searchObjects(v *KeyVersion) bool {
+	return v.awaitsObjections() && !v.DestroyAt.IsZero() && (v.SignedOff() || isEncryptionAlgorithm(k.Algorithm))
+}
+
 // waitsOnSignOffAlone reports whether a version's scheduled destruction depends only on its sign-off. Withdrawing the sign-off would then
 // hold the destruction.
 func (s Schedule) waitsOnSignOffAlone(k *Key, v *KeyVersion, now Time) bool {
 	byTime := k.finishByTime(s.state.Classes().Record(k.Class), v, s.writesRecordedSince())
-	return v.State == StateDestroyScheduled && v.DestroyIfFinished && !byTime.Reached(max(now, s.state.now))
+	return v.State == StateDestroyScheduled && v.DestroyIfFinished && (v.RetiresWithFolder() || !byTime.Reached(max(now, s.state.now)))
 }
 
 // mustReportRefusal reports whether a node must tell the cluster about a refused call now. It must if the report would hold a destruction,
@@ -50,7 +63,8 @@ func (s Schedule) mustReportRefusal(k *Key, v *KeyVersion, now Time) bool {
 	}
 	keeps := s.state.keepsVersions() && (v.signOffWithdrawnFor(BecauseSearched) || v.DestroysConditionally()) && s.Kept(k, v) == nil
 	use, _ := s.state.Ledger().Record(k.ID).Version(v.Version)
-	return v.SignedOff() || keeps || (protected && !v.DestroyAt.IsZero()) || !now.Before(use.LastAsked.Add(LastUseWithin))
+	holds := (protected || v.awaitsObjections()) && !v.DestroyAt.IsZero()
+	return v.SignedOff() || keeps || holds || !now.Before(use.LastAsked.Add(LastUseWithin))
 }
 
 // lateReadEvidence reports whether a read at the given time came after the end of the version's data lifetime, and returns the evidence to

@@ -170,7 +170,7 @@ func (g *Grant) Covers(d *Deed, role Role) bool {
 		return g.Names(d) || g.Names(OpIssue.Deed())
 	case SetTemplate: // he would copy the template that he is denied. Who is denied all of them can still write them for others
 		return g.Names(d) || g.Names(OpIssue.Deed()) && slices.ContainsFunc(g.Context, func(l Label) bool { return l.Name == TemplateContext })
-	case SignOff, WithdrawSignOff: // a class can destroy what is signed off
+	case SignOff, WithdrawSignOff, CancelRetirement: // a class can destroy what is signed off
 		return g.Names(d) || g.Names(ActionDestroy.Deed())
 	case StartLockdown:
 		return g.Names(d) || g.Names(ActionSuspend.Deed())

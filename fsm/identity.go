@@ -52,6 +52,7 @@ type Resource struct {
 	Scopes       []Scope           // of grants and lockdowns, which are about many keys
 	Also         []Action          // that the command amounts to, and so takes the right to: ActionGrant where the label users gets a name
 	Context      map[string]string // of a cipher
+	Folder       bool              // Name is a folder, and the right to each of its keys is checked later
 	EveryContext bool              // it amounts to a use in any context, so a deny of one context forbids it
 }
 

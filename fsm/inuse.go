@@ -21,6 +21,8 @@ type HeldDestruction struct {
 	Cause FateCause `cbor:"1,keyasint,omitempty"`
 	// Wait is the length of the destruction's original waiting period. If the version is reported as compromised, the period starts again.
 	Wait time.Duration `cbor:"2,keyasint,omitempty"`
+	// Caller is the identity whose call caused the hold, or empty. Events never name it: see Keep.Caller.
+	Caller Actor `cbor:"3,keyasint,omitempty" level:"7"`
 }
 
 // IsProtectedWhileInUse reports whether the key's class keeps the version from being destroyed while it is in use.
@@ -66,18 +68,50 @@ func (s *State) usesRecordedSince(class *Class) Time {
 // CheckNotInUse returns an error if a version is in use, so that destroying it needs an override. Version 0 means every version of the key.
 // It also works for a version that is still active, so a caller can check before it deactivates the key.
 func (s *State) CheckNotInUse(k *Key, version Version, now Time) error {
-	target := suggest.Args("%s", k.Name)
-	if version != 0 {
-		target = target.With("--version %d", version)
-	}
 	for i := range k.Versions {
 		v := &k.Versions[i]
-		if cause, why := s.whyInUse(k, v, now); cause != "" && v.DestroyAt.IsZero() && (version == 0 || version == v.Version) {
-			return refuse(CodeState, "class %s protects key %s version %d, because %s; to destroy it anyway, run: %s", k.Class,
-				k.Name, v.Version, why, suggest.Command("conclave key destroy %s --override-in-use --reason WHY", target))
+		cause, why := s.whyInUse(k, v, now)
+		if cause == "" || !v.DestroyAt.IsZero() || (version != 0 && version != v.Version) {
+			continue
 		}
+		override := suggest.Command("conclave key destroy %s --override-in-use --reason WHY", k.argsOf(version))
+		remedy := "to destroy it anyway, run: " + override
+		if s.holdsPersonalOrders() {
+			first := "move the key to a class without protect_in_use"
+			if until := s.ProtectedUntil(k, v); !until.IsZero() {
+				first = "leave it unused, and order the destruction after " + stamp(until)
+			}
+			remedy = first + ". To erase it on a fixed date whatever callers do, run: " + override
+		}
+		return refuse(CodeState, "class %s protects key %s version %d, because %s; %s", k.Class, k.Name, v.Version, why, remedy)
 	}
 	return nil
+}
+
+// argsOf names a version of the key, or the whole key if version is 0, in a suggested command.
+func (k *Key) argsOf(version Version) suggest.Part {
+	if version == 0 {
+		return suggest.Args("%s", k.Name)
+	}
+	return suggest.Args("%s --version %d", k.Name, version)
+}
+
+// ProtectedUntil returns the time from which the class's protect_in_use no longer protects a version that stays unused. The time may be in
+// the past. It is zero if the class does not protect the version, or if no date ends the protection.
+func (s *State) ProtectedUntil(k *Key, v *KeyVersion) Time {
+	if !s.IsProtectedWhileInUse(k, v) || k.Kind().HasFetchableSecret() {
+		return 0
+	}
+	class := s.Classes().Record(k.Class)
+	use, _ := s.Ledger().Record(k.ID).Version(v.Version)
+	latest := max(use.LastUsed, use.LastAsked)
+	if since := s.usesRecordedSince(class); v.CreatedAt.Before(since) {
+		latest = max(latest, since)
+	}
+	if latest.IsZero() {
+		return 0
+	}
+	return latest.Add(class.ProtectInUse)
 }
 
 // KeyWhoseUsesAffect returns the key that a command is about, if recent uses of that key can change the command's outcome. Otherwise it
@@ -86,6 +120,7 @@ func (s *State) KeyWhoseUsesAffect(c Command) *Key {
 	var (
 		k       *Key
 		version Version
+		orders  bool // the command is a person's order, which a call can refuse or hold
 	)
 	if signOff, is := c.(SignOff); is { // otherwise the late report of an earlier use could withdraw the new sign-off
 		return s.KeyRecord(signOff.Name)
@@ -93,7 +128,7 @@ func (s *State) KeyWhoseUsesAffect(c Command) *Key {
 	if order, is := c.(ChangeKey); is && (order.IfFinished || order.UnlessKept) {
 		return s.KeyRecord(order.Name)
 	} else if is && order.Action == ActionDestroy && !order.OverrideInUse {
-		k, version = s.KeyRecord(order.Name), order.Version
+		k, version, orders = s.KeyRecord(order.Name), order.Version, s.isPersonalOrder(order)
 	} else if due, is := c.(ExecuteDue); is && (due.Kind == DueDestroy || due.Kind == DueRetire) {
 		if due.Kind == DueRetire {
 			return s.KeyRecord(KeyName(due.Subject))
@@ -101,7 +136,8 @@ func (s *State) KeyWhoseUsesAffect(c Command) *Key {
 		k, version = s.KeyRecord(KeyName(due.Subject)), due.Version
 	}
 	protected := func(v KeyVersion) bool {
-		return (version == 0 || version == v.Version) && (s.IsProtectedWhileInUse(k, &v) || v.DestroysConditionally())
+		holdable := s.IsProtectedWhileInUse(k, &v) || v.CallsHoldDestruction() || (orders && v.CompromisedAt.IsZero())
+		return (version == 0 || version == v.Version) && holdable
 	}
 	if k == nil || !slices.ContainsFunc(k.Versions, protected) {
 		return nil
@@ -129,7 +165,7 @@ func (c ChangeKey) updateDestructionWait(x *execution, k *Key, v *KeyVersion) (d
 	switch {
 	case c.Action == ActionDestroy:
 		detail = c.conditionDetail(x, k, v) // must come first: once beginWait records an override, the version no longer counts as in use
-		v.beginWait(c)
+		v.beginWait(x, c)
 	case c.Action == ActionCancelDestroy:
 		v.endWait()
 	case c.meaning() != ActionCompromise:
@@ -151,6 +187,8 @@ func (c ChangeKey) conditionDetail(x *execution, k *Key, v *KeyVersion) string {
 		return " override=in-use"
 	case c.IfFinished:
 		return " finished=" + string(x.state.Schedule().Finish(k, v).By)
+	case c.Unneeded:
+		return " unneeded=declared"
 	}
 	return ""
 }
@@ -159,6 +197,11 @@ func (c ChangeKey) conditionDetail(x *execution, k *Key, v *KeyVersion) string {
 // call to the version by an authorised caller holds such a destruction, even in a class without protect_in_use.
 func (v *KeyVersion) DestroysConditionally() bool {
 	return v.State == StateDestroyScheduled && (v.DestroyIfFinished || v.DestroyUnlessKept)
+}
+
+// CallsHoldDestruction reports whether the version is scheduled for destruction on terms under which a call holds that, in any class.
+func (v *KeyVersion) CallsHoldDestruction() bool {
+	return v.DestroysConditionally() || v.awaitsObjections()
 }
 
 // CountHeld returns how many versions have a HeldDestruction.

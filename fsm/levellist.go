@@ -11,7 +11,7 @@ package fsm
 // releases, and its README says how to start the next level. levelneeds.go explains how to make a command, a field or a rule depend on a
 // level.
 const (
-	FeatureLevel = 6
+	FeatureLevel = 7
 	oldestLevel  = 1
 )
 
@@ -162,4 +162,14 @@ const (
 	// agreementLevel is the feature level from which deactivating a version does not stop its key agreements. An agreement then counts as
 	// processing existing data, because the recipient needs it to decrypt.
 	agreementLevel = 6
+)
+
+// Level 7 belongs to release 1.0.0-rc.2.
+const (
+	// HoldLevel is the feature level from which a call holds a destruction that a person has ordered, and from which such an order is
+	// refused for a version that may still be needed: see personalorder.go. From this level on, Apply lets no job end a hold.
+	HoldLevel = 7
+
+	// RetirementLevel is the feature level from which one command retires the old versions of a folder: see retirement.go.
+	RetirementLevel = 7
 )

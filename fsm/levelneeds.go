@@ -20,6 +20,8 @@ import (
 // Level is the feature level that introduced the action.
 func (d *Deed) Level() uint32 {
 	switch {
+	case d.Has(Level7):
+		return 7
 	case d.Has(Level6):
 		return 6
 	case d.Has(Level5):

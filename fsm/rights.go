@@ -67,8 +67,9 @@ const (
 	Level5
 	// ByName: no role has it, so only a grant that names it gives it.
 	ByName
-	// Level6 is like Level5. It stands here because the released traits keep their values.
+	// Level6 and Level7 are like Level5. They stand here because the released traits keep their values.
 	Level6
+	Level7
 
 	// The remaining traits are for backups and restores. routine and incidental are the action's Urgency.
 	routine

@@ -21,7 +21,7 @@ const (
 	DueCeremony      DueKind = 7  // an open ceremony expires
 	DueUses          DueKind = 8  // a key's primary version was used as often as its class, or AES-GCM, allows: a rotation, too
 	DueWithdraw      DueKind = 9  // an issuer's replaced version is no longer needed to issue or to sign status
-	DueRetire        DueKind = 10 // a version has been finished for its class's AutoDestroy
+	DueRetire        DueKind = 10 // a version has been finished for its class's AutoDestroy, or its folder's retirement is due
 	DueRenew         DueKind = 11 // a CA with a standing order needs its next version and certificate
 
 	awaitsReceipts DueKind = 100 // never due: versions whose erasure nodes have still to report
@@ -115,10 +115,8 @@ func (k *Key) appendDuesIn(all []dueEntry, c *Class) []dueEntry {
 		if k.needsUnpublishing(c, v) {
 			own(v, DueWithdraw, max(k.lastWrite(v).Add(switchAllowance), v.NotBefore))
 		}
-		if k.isRetiredByClass(c, v) {
-			if f := k.finish(c, v, 0); f.By != "" {
-				own(v, DueRetire, max(f.At.Add(c.AutoDestroy), v.NotBefore))
-			}
+		if at := k.earliestRetirement(c, v); !at.IsZero() {
+			own(v, DueRetire, max(at, v.NotBefore))
 		}
 		if !v.plannedSwitch().IsZero() {
 			own(v, DueActivate, max(k.switchDate(v), v.NotBefore))

@@ -18,12 +18,20 @@ type SignOffRecord struct {
 	By           Actor     `cbor:"2,keyasint,omitempty"`
 	WithdrawnAt  Time      `cbor:"3,keyasint,omitempty"` // zero unless the sign-off was withdrawn
 	WithdrawnFor FateCause `cbor:"4,keyasint,omitempty"`
+
+	// The other fields are set if the retirement of a folder has made the sign-off. Retirement is the index of its entry.
+	Retirement uint64 `cbor:"5,keyasint,omitempty" level:"7"`
+	// Since is the time from which a call contradicts the sign-off. It is earlier than At, because the request waited for approval.
+	Since Time `cbor:"6,keyasint,omitempty" level:"7"`
+	// WaitFrom and DestroyFrom are the earliest times at which the waiting period begins and ends. A withdrawal clears them.
+	WaitFrom    Time `cbor:"7,keyasint,omitempty" level:"7"`
+	DestroyFrom Time `cbor:"8,keyasint,omitempty" level:"7"`
 }
 
 // withdrawnCopy returns a copy of the record that is marked as withdrawn. The receiver may be nil.
 func (r *SignOffRecord) withdrawnCopy(at Time, cause FateCause) *SignOffRecord {
 	was := cmp.Or(r, new(SignOffRecord))
-	return &SignOffRecord{At: was.At, By: was.By, WithdrawnAt: at, WithdrawnFor: cause}
+	return &SignOffRecord{At: was.At, By: was.By, Since: was.Since, WithdrawnAt: at, WithdrawnFor: cause}
 }
 
 func (v *KeyVersion) signOffWithdrawnFor(cause FateCause) bool {
@@ -128,7 +136,8 @@ func (c SignOff) demandApprovals(x *execution, k *Key) error {
 // is to keep data.
 //
 // The command has two further uses. If a version is kept because a call needed it, the command confirms that the version must stay. And if
-// a data lifetime would finish the version named in Version, the command keeps that version.
+// a data lifetime would finish the version named in Version, the command keeps that version. From HoldLevel on, it keeps any old version
+// that it names, and holds any destruction that has a date. It is refused if the terms of that destruction allow no hold.
 type WithdrawSignOff struct {
 	Name    KeyName `cbor:"1,keyasint,omitempty"`
 	Version Version `cbor:"2,keyasint,omitempty"`
@@ -150,7 +159,15 @@ func (c WithdrawSignOff) apply(x *execution) error {
 		if c.Version == v.Version && x.state.keepsVersions() && schedule.Finish(&k, &v).By != "" {
 			return true
 		}
-		return (v.SignedOff() || schedule.UndecidedEvidence(&k, &v) != nil) && (c.Version == 0 || c.Version == v.Version)
+		if c.Version != 0 && c.Version != v.Version {
+			return false
+		}
+		return v.SignedOff() || schedule.UndecidedEvidence(&k, &v) != nil || c.keepsUnsigned(x.state, &k, &v)
+	}
+	for _, v := range k.Versions {
+		if err := k.checkKeepHolds(x.state, &v); err != nil && isAffected(v) {
+			return err
+		}
 	}
 	if !slices.ContainsFunc(k.Versions, isAffected) {
 		return refuse(CodeState, "key %s has no such sign-off to withdraw: see its versions (conclave key show)", k.Name)
@@ -165,6 +182,18 @@ func (c WithdrawSignOff) apply(x *execution) error {
 		}
 	}
 	return nil
+}
+
+// keepsUnsigned reports whether the command keeps a version that has no sign-off to withdraw. An old version can be kept in advance, which
+// takes it out of a retirement that still waits for approval.
+func (c WithdrawSignOff) keepsUnsigned(s *State, k *Key, v *KeyVersion) bool {
+	if !s.holdsPersonalOrders() || v.State >= StateDestroying {
+		return false
+	}
+	if c.Version == 0 {
+		return !v.DestroyAt.IsZero() && v.CallsHoldDestruction()
+	}
+	return !v.DestroyAt.IsZero() || (v.Version < k.Primary && s.Schedule().Kept(k, v) == nil)
 }
 
 // replay repeats the withdrawal in a restore that has only the command, and not its events. Machine.Replay does have the events, so it

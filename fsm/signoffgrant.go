@@ -178,7 +178,11 @@ func (x *execution) requireClassMoveApprovals(was, is Class) error {
 // UnmetSignOffRules returns the approval rules that a sign-off of key k must still meet under grant g. These are the rules for destroying
 // k, without those that were already met when the grant was made.
 func (as Approvals) UnmetSignOffRules(g *Grant, k *Key) []Approval {
+	return as.unmetDestroyRules(g.Approved, k)
+}
+
+func (as Approvals) unmetDestroyRules(approved []Approval, k *Key) []Approval {
 	return slices.DeleteFunc(as.For(ActionDestroy.Deed(), as.state.Classes().Record(k.Class)), func(rule Approval) bool {
-		return slices.ContainsFunc(g.Approved, func(given Approval) bool { return !given.lower(rule) })
+		return slices.ContainsFunc(approved, func(given Approval) bool { return !given.lower(rule) })
 	})
 }

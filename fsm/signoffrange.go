@@ -35,18 +35,45 @@ func (s Schedule) skipReason(k *Key, v *KeyVersion) Skipped {
 	if at := s.WriteMissedByRewrapAt(k, v); !at.IsZero() {
 		return Skipped{v.Version, BecauseWritten, at}
 	}
+	if v.isHeldForOfficer() && s.state.holdsPersonalOrders() {
+		return v.skippedAsHeld()
+	}
 	return Skipped{}
+}
+
+// isHeldForOfficer reports whether the version's destruction is held, and no person has signed off the version by name since.
+func (v *KeyVersion) isHeldForOfficer() bool { return v.Held != nil && !v.SignedOff() }
+
+func (v *KeyVersion) skippedAsHeld() Skipped {
+	return Skipped{v.Version, BecauseUnfinished, cmp.Or(v.SignOff, new(SignOffRecord)).WithdrawnAt}
+}
+
+// checkOverrulesNobody refuses a job's order that would end a hold, or destroy a version before the date of its folder's retirement.
+func (c ChangeKey) checkOverrulesNobody(x *execution, k *Key, versions []Version) error {
+	if c.Action != ActionDestroy || (!c.IfFinished && !c.UnlessKept) || !x.state.holdsPersonalOrders() {
+		return nil
+	}
+	for _, n := range versions {
+		switch v := k.VersionRecord(n); {
+		case v.isHeldForOfficer():
+			return refuse(CodeState, "the destruction of key %s version %d is held for an officer: see why (conclave key show)", k.Name, n)
+		case c.IfFinished && v.RetiresWithFolder() && x.state.now.Add(c.After).Before(v.SignOff.DestroyFrom):
+			return refuse(CodeState, "key %s version %d was signed off by the retirement of its folder, which destroys it from %s",
+				k.Name, n, stamp(v.SignOff.DestroyFrom))
+		}
+	}
+	return nil
 }
 
 // FirstHeldVersion tells the proposer of a sign-off where its range must stop. It returns the first version in the range whose destruction
 // is on hold, but which is not a kept version. Apply skips kept versions but would sign this version off, and that would end the hold.
 //
-// Below KeptLevel a sign-off never ends a hold, so FirstHeldVersion finds nothing.
+// It finds nothing at any level but KeptLevel. Below it a sign-off never ends a hold, and from HoldLevel on Apply skips such a version.
 func (s Schedule) FirstHeldVersion(k *Key, below Version) (first Skipped, found bool) {
 	for i := range k.Versions {
 		v := &k.Versions[i]
-		if v.Version < below && v.Held != nil && s.state.keepsVersions() && s.Kept(k, v) == nil && !v.SignedOff() {
-			return Skipped{v.Version, BecauseUnfinished, cmp.Or(v.SignOff, new(SignOffRecord)).WithdrawnAt}, true
+		if v.Version < below && v.isHeldForOfficer() && s.state.FeatureLevel() == KeptLevel && s.Kept(k, v) == nil {
+			return v.skippedAsHeld(), true
 		}
 	}
 	return Skipped{}, false

@@ -27,7 +27,7 @@ const (
 	WaitRelease     Wait = "release"     // the key is suspended, locked down or held
 	WaitSignOff     Wait = "sign-off"    // data may still need the version, so it must be signed off first
 	WaitOfficer     Wait = "officer"     // the version's destruction has no date until a person sets one
-	WaitOrder       Wait = "order"       // a person must order the destruction; used only in a Fate
+	WaitOrder       Wait = "order"       // a person must order the destruction
 )
 
 // KeyStep is something that will happen to a version if nobody intervenes.
@@ -66,7 +66,12 @@ func (s Schedule) step(k *Key, class *Class, kind DueKind, n Version, at Time) K
 		}
 	case kind == DueRetire:
 		use, _ := s.state.Ledger().Record(k.ID).Version(n)
-		notBefore(WaitDate, max(s.finishUnderClass(class, k, v).At, v.IssuedUntil, s.state.ledger.PeriodsSince).Add(class.AutoDestroy))
+		if s.isRetirementCancelled(k, v) {
+			return KeyStep{Kind: kind, Version: n, WaitsFor: WaitOrder}
+		}
+		if !v.RetiresWithFolder() {
+			notBefore(WaitDate, max(s.finishUnderClass(class, k, v).At, v.IssuedUntil, s.state.ledger.PeriodsSince).Add(class.AutoDestroy))
+		}
 		notBefore(WaitIdle, max(use.LastUsed, use.LastAsked, s.state.usesRecordedSince(class)).Add(class.ProtectInUse))
 	default:
 		return step

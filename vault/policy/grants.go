@@ -192,6 +192,9 @@ func (q Question) reaching(grants map[fsm.Scope][]*fsm.Grant, visit func(*fsm.Gr
 	for end := len(name); end > 0; end = strings.LastIndexByte(string(name[:end]), '/') {
 		at(fsm.Scope(name[:end]))
 	}
+	if q.On.Folder { // a deny of a class applies when each key is checked
+		return
+	}
 	if class != "" {
 		at(fsm.ScopeOfClass(class))
 		return

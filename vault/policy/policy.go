@@ -197,7 +197,7 @@ func reaches(s *fsm.State, p Principal, on fsm.Resource) bool {
 		return true
 	}
 	keys := s.CertificateRecord(p.Serial).Token.Terms.Keys
-	return len(keys) == 0 || slices.Contains(keys, string(on.Name))
+	return len(keys) == 0 || (slices.Contains(keys, string(on.Name)) && !on.Folder)
 }
 
 // Grounds are the records by which a principal is known. Whoever remembers that Authorize said yes keeps them beside the answer, which holds only while the state has the

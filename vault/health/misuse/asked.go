@@ -41,8 +41,7 @@ func (m *Monitor) noteAsked(s *fsm.State, c Call) {
 		if v == nil || !stopped(s, k, v) {
 			continue
 		}
-		// A failed search may have meant any version that it skipped, or none. That doubt is enough only against a sign-off.
-		if searched && !v.SignedOff() {
+		if searched && !k.SearchCounts(v) {
 			continue
 		}
 		m.uses.CountPublic(usage.Entry{
