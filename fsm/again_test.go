@@ -224,6 +224,9 @@ func TestEveryCommandIsDecided(t *testing.T) {
 		if _, signed := c.(fsm.WithdrawSignOff); signed {
 			l.restored = signedOff(t).stage
 		}
+		if _, cancels := c.(fsm.CancelRetirement); cancels {
+			l.restored.raiseTo(fsm.RetirementLevel)
+		}
 		if _, object := c.(fsm.DestroyObject); object {
 			l.restored = clusterAtLevel2(t)
 			l.restored.must(newObject("o"))
@@ -271,9 +274,10 @@ var takenAgain = map[fsm.Action]fsm.Command{
 	fsm.ActionDestroyObject: fsm.DestroyObject{Name: objectKey("o")},
 	fsm.ActionSetNetworks:   fsm.SetTangNetworks{Name: "tang/db1", Networks: []string{"10.1.0.0/16"}},
 
-	fsm.ActionWithdrawSignOff: fsm.WithdrawSignOff{Name: "k"},
-	fsm.ActionEndRenewal:      fsm.EndRenewal{Key: "k"},
-	"key.stop-issuing":        fsm.StopIssuing{Key: "k"},
+	fsm.ActionWithdrawSignOff:  fsm.WithdrawSignOff{Name: "k"},
+	fsm.ActionCancelRetirement: fsm.CancelRetirement{Folder: "f"},
+	fsm.ActionEndRenewal:       fsm.EndRenewal{Key: "k"},
+	"key.stop-issuing":         fsm.StopIssuing{Key: "k"},
 
 	"key.set-address-list": denies(mallory), "key.count-refusal": refusal("a"),
 

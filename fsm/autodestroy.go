@@ -25,15 +25,17 @@ func (k *Key) mayRetire(c *Class, v *KeyVersion) bool {
 // earliestRetirement returns the earliest time at which the schedule begins a version's waiting period, or zero if it never does. The date
 // of a folder's retirement replaces the date of the class, because approvers have agreed to it.
 func (k *Key) earliestRetirement(c *Class, v *KeyVersion) Time {
-	switch {
-	case v.RetiresWithFolder() && k.mayRetire(c, v):
-		return v.SignOff.WaitFrom
-	case k.isRetiredByClass(c, v):
-		if f := k.finish(c, v, 0); f.By != "" {
-			return f.At.Add(c.AutoDestroy)
-		}
+	if (c.AutoDestroy == 0 && !v.RetiresWithFolder()) || !k.mayRetire(c, v) {
+		return 0
 	}
-	return 0
+	switch f := k.finish(c, v, 0); {
+	case f.By == "":
+		return 0
+	case v.RetiresWithFolder():
+		return v.SignOff.WaitFrom
+	default:
+		return f.At.Add(c.AutoDestroy)
+	}
 }
 
 // retirementWait returns the length of the waiting period that the schedule begins at the given time.

@@ -47,6 +47,8 @@ func TestEveryStoredFieldHasItsNumber(t *testing.T) {
 func TestACommandWithAKeyIsAboutIt(t *testing.T) {
 	// Nodes alone may give them, about the cluster's own keys.
 	others := map[reflect.Type]bool{reflect.TypeFor[ReplaceAuthority](): true}
+	// These name a folder, which their method concerns gives to vault/policy.
+	others[reflect.TypeFor[RetireVersions]()], others[reflect.TypeFor[CancelRetirement]()] = true, true
 	var named func(reflect.Type) bool
 	named = func(typ reflect.Type) bool {
 		switch typ.Kind() {

@@ -73,6 +73,19 @@ func (v *KeyVersion) signOff(x *execution, byName bool) {
 	}
 }
 
+// signOffWithFolder gives a version the sign-off of a folder's retirement, in place of any other. The schedule then destroys the version.
+func (v *KeyVersion) signOffWithFolder(r Retirement, class *Class, now Time) {
+	since := r.Since
+	if v.SignedOff() { // a call that contradicts the earlier sign-off may be reported yet
+		since = min(since, cmp.Or(v.SignOff.Since, v.SignOff.At))
+	}
+	v.SignOff = &SignOffRecord{
+		At: now, By: r.By, Retirement: r.Index, Since: since, WaitFrom: r.waitFrom(class, now), DestroyFrom: r.Order.DestroyFrom,
+	}
+	v.Kept = nil
+	v.NotBefore = 0
+}
+
 // withdrawSignOff cancels a version's sign-off. If the cause is evidence that the version is needed, it also marks the version as kept. The
 // logged event includes a WithdrawSignOff command, so that any release can repeat the withdrawal when it restores a backup.
 func (k *Key) withdrawSignOff(x *execution, n Version, cause FateCause, caller Actor, reason string) {

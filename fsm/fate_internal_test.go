@@ -12,7 +12,8 @@ import (
 
 // The diagram in fate.go is complete only while no other file changes these fields of a version.
 func TestOnlyTheTransitionsChangeAVersionsFate(t *testing.T) {
-	fields := []string{"SignOff", "NamedAt", "Kept", "Spared", "Held", "DestroyIfFinished", "DestroyUnlessKept", "InUseOverridden"}
+	fields := []string{"SignOff", "NamedAt", "Kept", "Spared", "Held", "DestroyIfFinished", "DestroyUnlessKept", "InUseOverridden",
+		"DestroyUnlessAsked", "Objection", "DeclaredUnneeded"}
 	want := []string{
 		"basis.go", // changes a copy that is only hashed
 		"clock.go", // Cluster.Kept

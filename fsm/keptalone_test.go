@@ -22,9 +22,9 @@ func loneSteps(grant string) []step {
 	}
 	create := func(class string) step {
 		return step{"the application creates a key in " + class, func(w *world) bool {
-			k := newKey("k", 1)
+			k := newKey(searchedKey, 1)
 			k.Class = class
-			return w.apply(k) && w.apply(fsm.RotateKey{Name: "k", ID: k.ID, Version: 2, Material: ownMaterial(2)})
+			return w.apply(k) && w.apply(fsm.RotateKey{Name: searchedKey, ID: k.ID, Version: 2, Material: ownMaterial(2)})
 		}}
 	}
 	all := []step{
@@ -34,12 +34,16 @@ func loneSteps(grant string) []step {
 		command("delete the empty class", fsm.DeleteClass{Name: "empty"}),
 		command("create it with auto_destroy", fsm.CreateClass{Class: expiring}),
 		command("give it auto_destroy", fsm.UpdateClass{Class: expiring}),
-		command("sign off", fsm.SignOff{Name: "k", Below: 2, Grant: grant}),
-		command("sign off by name", fsm.SignOff{Name: "k", Version: 1, Grant: grant}),
+		command("sign off", fsm.SignOff{Name: searchedKey, Below: 2, Grant: grant}),
+		command("sign off by name", fsm.SignOff{Name: searchedKey, Version: 1, Grant: grant}),
+		{"retire the folder", func(w *world) bool {
+			retired := w.apply(fsm.RetireVersions{Folder: searchedFolder, ReplacedBefore: w.clock.Add(time.Second), DestroyFrom: w.clock})
+			return provided(retired, w.continueRetirements)
+		}},
 		{"destroy", func(w *world) bool { return w.destroy(fsm.ChangeKey{Version: 1}) }},
 	}
 	for _, class := range []string{"empty", "staging", "auto"} {
-		all = append(all, command("move the key to "+class, fsm.SetKeyClass{Name: "k", Class: class}))
+		all = append(all, command("move the key to "+class, fsm.SetKeyClass{Name: searchedKey, Class: class}))
 	}
 	return all
 }
@@ -74,7 +78,7 @@ func loneDestructions(t *testing.T, level uint32) (paths []string, states int) {
 					continue
 				}
 				seen[found.loneIdentity()] = true
-				if found.state.KeyRecord("k") != nil && found.version(1).State >= fsm.StateDestroying {
+				if found.state.KeyRecord(searchedKey) != nil && found.version(1).State >= fsm.StateDestroying {
 					paths = append(paths, found.path)
 				} else {
 					next = append(next, found)
@@ -89,7 +93,7 @@ func loneDestructions(t *testing.T, level uint32) (paths []string, states int) {
 func (w *world) loneIdentity() string {
 	empty, exists := w.state.Classes().Get("empty")
 	id := fmt.Sprint(w.promise.now, exists, empty.AutoDestroy)
-	if k := w.state.KeyRecord("k"); k != nil {
+	if k := w.state.KeyRecord(searchedKey); k != nil {
 		v := w.version(1)
 		age := func(t fsm.Time) time.Duration { return w.clock.Sub(t).Round(tick) }
 		id += fmt.Sprint(k.Class, v.State, age(k.CreatedAt), age(v.ChangedAt))
@@ -101,7 +105,7 @@ func (w *world) loneIdentity() string {
 }
 
 func TestNoSequenceLetsOneOfficerDestroyUnderAnApprovalRule(t *testing.T) {
-	paths, states := loneDestructions(t, fsm.KeptLevel)
+	paths, states := loneDestructions(t, fsm.FeatureLevel)
 	if t.Logf("%d states", states); len(paths) > 0 {
 		t.Errorf("a version is destroyed without an approval: %s", paths[0])
 	}

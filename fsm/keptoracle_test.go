@@ -24,9 +24,15 @@ type expectation struct {
 	readAge   int // how long after the last write its latest read came
 
 	named       bool // a person has ordered its destruction by name
+	declared    bool // and has declared it unneeded
 	idle        bool // a job has ordered it without a statement
 	interrupted bool // a hold, a search or a restore may have left its destruction to an officer
+
+	retiresAt fsm.Time // the date of the folder's retirement that made its latest sign-off, or zero
 }
+
+// retires reports whether a folder's retirement will destroy the version.
+func (e *expectation) retires() bool { return e.signedOff && !e.retiresAt.IsZero() }
 
 type evidence struct {
 	needed   bool
@@ -57,9 +63,9 @@ func (p *promise) need(n fsm.Version) {
 	e.signedOff, e.doubted = false, false
 }
 
-func (p *promise) signOffRange(below fsm.Version) {
+func (p *promise) signOffRange(below fsm.Version, held [2]bool) {
 	for n := fsm.Version(1); n < below; n++ {
-		if e := p.of(n); !p.kept(n) && !e.unmoved && !e.signedOff {
+		if e := p.of(n); !p.kept(n) && !e.unmoved && !e.signedOff && !held[n-1] {
 			p.signOff(n)
 		}
 	}
@@ -75,7 +81,7 @@ func (p *promise) signOffByName(n fsm.Version) {
 func (p *promise) signOff(n fsm.Version) {
 	e := p.of(n)
 	e.evidence = evidence{}
-	e.signedOff = true
+	e.signedOff, e.retiresAt = true, 0
 	e.interrupted = e.named || e.idle
 }
 
@@ -112,7 +118,7 @@ func (p *promise) write(n fsm.Version) {
 // search is a failed search that had to leave the version out. Such noise is no evidence, with one exception: if it stops a
 // destruction that only a sign-off allowed, it counts as a call. One forged input then keeps the version.
 func (p *promise) search(n fsm.Version, waitsIfFinished bool) {
-	if e := p.of(n); e.signedOff && waitsIfFinished && !p.expired(n) {
+	if e := p.of(n); e.signedOff && waitsIfFinished && (e.retires() || !p.expired(n)) {
 		p.need(n)
 	} else if e.signedOff {
 		e.signedOff = false

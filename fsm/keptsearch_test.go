@@ -20,9 +20,16 @@ const (
 	tick = 10 * aDay
 	// settling is how many ticks the longest lifetime, auto_destroy and the waiting period take, with one to spare.
 	settling = 6
+
+	searchedFolder = "f"
+	searchedKey    = searchedFolder + "/k"
 )
 
 func ticks(n int) time.Duration { return max(time.Duration(n)*tick-time.Hour, 0) }
+
+func ofSearched(a fsm.Action, n fsm.Version, reason string) fsm.ChangeKey {
+	return fsm.ChangeKey{Name: searchedKey, Version: n, Action: a, Reason: reason}
+}
 
 // The faults that the check tells apart.
 const (
@@ -31,6 +38,8 @@ const (
 	faultUnmoved  = "a range covers a late write that no rewrap has followed"
 	faultUnstated = "a version is finished or destroyed without a statement"
 	faultOverrule = "a version is destroyed after a hold or a keep, without a person's step in between"
+	faultInUse    = "a destruction is accepted without a statement, although the version was used in the last 30 days"
+	faultEarly    = "a version is destroyed before the date of its folder's retirement, or after that was cancelled"
 	faultDate     = "a version stops or is destroyed on another date than its fate shows"
 	faultStays    = "an undisputed version is not finished, is held, or is never destroyed"
 )
@@ -42,6 +51,7 @@ type world struct {
 	clock   fsm.Time
 	promise promise
 	word    [2]lastWord
+	calls   [2]lastCalls
 	log     []fsm.Event
 	path    string
 	broken  bool
@@ -53,7 +63,7 @@ type lastWord uint8
 const (
 	unopposed lastWord = iota
 	stopped            // it was held or kept
-	ordered            // a person has ordered its destruction by name, which only a hold or a cancellation stops
+	ordered            // a person has ordered its destruction by name, which overrules all earlier evidence
 )
 
 // search explores every sequence of steps from one state, breadth first.
@@ -65,6 +75,7 @@ type search struct {
 	faults    map[string]string // the shortest sequence for each
 	as07      bool              // the nodes send what release 0.7 sent
 	overruled []string          // every sequence with faultOverrule
+	asLevel7  bool              // the promises of level 7 are checked, whatever the level is
 	gone      int               // states in which a class or a job has destroyed a version
 }
 
@@ -83,7 +94,7 @@ func (w *world) fault(what string) {
 }
 
 func (w *world) version(n fsm.Version) *fsm.KeyVersion {
-	return w.state.KeyRecord("k").VersionRecord(n)
+	return w.state.KeyRecord(searchedKey).VersionRecord(n)
 }
 
 func (w *world) keeps() bool { return w.state.FeatureLevel() >= fsm.KeptLevel }
@@ -106,7 +117,7 @@ func (w *world) apply(c fsm.Command) bool {
 }
 
 func (w *world) report(n fsm.Version, used fsm.UsedVersion) {
-	used.Key, used.Version = w.state.KeyRecord("k").ID, n
+	used.Key, used.Version = w.state.KeyRecord(searchedKey).ID, n
 	if !w.apply(fsm.RecordUse{Node: w.state.Nodes()[0].ID, Versions: []fsm.UsedVersion{used}}) {
 		w.t.Fatalf("%s: a report is refused", w.path)
 	}
@@ -119,9 +130,11 @@ func (w *world) call(op fsm.Action, n fsm.Version) bool {
 		return false
 	}
 	w.promise.call(n, v.State == fsm.StateDestroyScheduled)
+	w.object(n)
+	w.calls[n-1].any = w.clock
 	used := fsm.UsedVersion{At: w.clock.Add(time.Second)}
 	switch {
-	case !w.state.Permit(op, w.state.KeyRecord("k"), *v, "").Allowed:
+	case !w.state.Permit(op, w.state.KeyRecord(searchedKey), *v, "").Allowed:
 		w.refuse(n, fsm.Refusal{})
 		return true
 	case op == fsm.OpEncrypt:
@@ -136,13 +149,14 @@ func (w *world) call(op fsm.Action, n fsm.Version) bool {
 	default:
 		w.promise.read(n)
 	}
+	w.calls[n-1].successful = w.clock
 	w.report(n, used)
 	return true
 }
 
 // refuse reports a refused call if a node would.
 func (w *world) refuse(n fsm.Version, r fsm.Refusal) {
-	used, send := w.state.Schedule().BuildRefusalReport(r, w.state.KeyRecord("k"), w.version(n), w.clock)
+	used, send := w.state.Schedule().BuildRefusalReport(r, w.state.KeyRecord(searchedKey), w.version(n), w.clock)
 	if w.as07 && r.Searched {
 		used = fsm.UsedVersion{Searched: true}
 	}
@@ -153,10 +167,11 @@ func (w *world) refuse(n fsm.Version, r fsm.Refusal) {
 
 // signOffRange stops the range where a node would, and reports whether the state machine accepts it.
 func (w *world) signOffRange(below fsm.Version) bool {
-	if first, found := w.state.Schedule().FirstHeldVersion(w.state.KeyRecord("k"), below); found && !w.as07 {
+	if first, found := w.state.Schedule().FirstHeldVersion(w.state.KeyRecord(searchedKey), below); found && !w.as07 {
 		below = first.Version
 	}
-	return provided(w.apply(fsm.SignOff{Name: "k", Below: below, Grant: w.grant}), func() { w.promise.signOffRange(below) })
+	held := [2]bool{w.holdsOrders() && w.version(1).Held != nil, w.holdsOrders() && w.version(2).Held != nil}
+	return provided(w.apply(fsm.SignOff{Name: searchedKey, Below: below, Grant: w.grant}), func() { w.promise.signOffRange(below, held) })
 }
 
 // trim sends what Vault's API does for min_encryption_version and then for trim. It reports whether a destruction was ordered.
@@ -165,8 +180,8 @@ func (w *world) trim(below fsm.Version) (trimmed bool) {
 		if w.version(n).State.Doomed() {
 			continue
 		}
-		w.apply(ofK(fsm.ActionDeactivate, n, "superseded"))
-		if w.apply(fsm.ChangeKey{Name: "k", Version: n, Action: fsm.ActionDestroy, UnlessKept: w.keeps() && !w.as07}) {
+		w.apply(ofSearched(fsm.ActionDeactivate, n, "superseded"))
+		if w.apply(fsm.ChangeKey{Name: searchedKey, Version: n, Action: fsm.ActionDestroy, UnlessKept: w.keeps() && !w.as07}) {
 			w.promise.of(n).idle = true
 			trimmed = true
 		}
@@ -176,9 +191,11 @@ func (w *world) trim(below fsm.Version) (trimmed bool) {
 
 // destroy deactivates a version if necessary, and orders its destruction.
 func (w *world) destroy(order fsm.ChangeKey) bool {
-	order.Name, order.Reason = "k", "retired"
+	order.Name, order.Reason = searchedKey, "retired"
 	order.Action = fsm.ActionDeactivate
-	w.apply(order)
+	deactivation := order
+	deactivation.Unneeded = false
+	w.apply(deactivation)
 	order.Action = fsm.ActionDestroy
 	return w.apply(order)
 }
@@ -188,7 +205,7 @@ func (w *world) pass() bool {
 	w.clock = w.clock.Add(tick)
 	w.promise.now++
 	for range 20 {
-		due := w.state.Schedule().Due(w.clock, 1, func(d fsm.Due) bool { return d.Subject != "k" })
+		due := w.state.Schedule().Due(w.clock, 1, func(d fsm.Due) bool { return d.Subject != searchedKey })
 		if len(due) == 0 {
 			return true
 		}
@@ -220,7 +237,11 @@ func versionSteps(n fsm.Version) []step {
 		{"rewrap", func(w *world) bool { return w.call(fsm.OpRewrap, n) }},
 		{"search in vain for", func(w *world) bool {
 			v := w.version(n)
-			return provided(v.SignedOff() && v.State != fsm.StateActive, func() {
+			named := w.holdsOrders() && w.promise.of(n).named && !v.DestroyAt.IsZero() && v.State == fsm.StateDestroyScheduled
+			return provided(named || (v.SignedOff() && v.State != fsm.StateActive), func() {
+				if named {
+					w.object(n)
+				}
 				w.promise.search(n, v.State == fsm.StateDestroyScheduled && v.DestroyIfFinished)
 				w.refuse(n, fsm.Refusal{Searched: true})
 			})
@@ -228,33 +249,32 @@ func versionSteps(n fsm.Version) []step {
 		{"the job signs off up to", func(w *world) bool { return w.signOffRange(n + 1) }},
 		{"trim up to", func(w *world) bool { return w.trim(n + 1) }},
 		{"sign off by name", func(w *world) bool {
-			return provided(w.apply(fsm.SignOff{Name: "k", Version: n}), func() {
+			return provided(w.apply(fsm.SignOff{Name: searchedKey, Version: n}), func() {
 				w.promise.signOffByName(n)
 				w.release(n)
 			})
 		}},
 		{"withdraw", func(w *world) bool {
-			return provided(w.apply(fsm.WithdrawSignOff{Name: "k", Version: n}), func() { w.promise.need(n) })
+			w.object(n)
+			return provided(w.apply(fsm.WithdrawSignOff{Name: searchedKey, Version: n}), func() { w.promise.need(n) })
 		}},
 		{"cancel", func(w *world) bool {
-			return provided(w.apply(ofK(fsm.ActionCancelDestroy, n, "")), func() {
+			return provided(w.apply(ofSearched(fsm.ActionCancelDestroy, n, "")), func() {
 				w.promise.need(n)
 				w.promise.of(n).named, w.promise.of(n).idle = false, false
 			})
 		}},
 		{"retire if finished", func(w *world) bool { return retire(w, true) }},
 		{"retire if idle", func(w *world) bool { return retire(w, false) }},
-		{"destroy by name", func(w *world) bool {
-			return provided(w.destroy(fsm.ChangeKey{Version: n}), func() {
-				w.promise.of(n).named = true
-				w.word[n-1] = ordered
-			})
-		}},
+		{"destroy by name", func(w *world) bool { return w.destroyByName(n, false) }},
+		{"declare unneeded and destroy", func(w *world) bool { return w.destroyByName(n, true) }},
 	}
 }
 
 func allSteps() []step {
-	all := []step{{"time passes", (*world).pass}}
+	all := []step{
+		{"time passes", (*world).pass}, {"retire the folder", (*world).retireFolder}, {"cancel the retirement", (*world).cancelRetirement},
+	}
 	for _, n := range []fsm.Version{1, 2} {
 		for _, s := range versionSteps(n) {
 			all = append(all, step{fmt.Sprint(s.name, " ", n), s.do})
@@ -262,7 +282,7 @@ func allSteps() []step {
 	}
 	for _, n := range []fsm.Version{1, 3} {
 		all = append(all, step{fmt.Sprint("make primary ", n), func(w *world) bool {
-			return provided(w.apply(fsm.UpdateKey{Name: "k", Primary: n}), func() { w.promise.setPrimary(n) })
+			return provided(w.apply(fsm.UpdateKey{Name: searchedKey, Primary: n}), func() { w.promise.setPrimary(n) })
 		}})
 	}
 	for _, n := range []int{0, 1, 3} {
@@ -286,6 +306,8 @@ func (w world) after(s step) *world {
 	for _, e := range w.log[len(before.log):] {
 		switch {
 		case e.Version == 0 || e.Version > 2:
+		case e.Action == "key.hold" && w.isUnopposed(&before, e.Version):
+			w.fault(faultStays)
 		case e.Action == "key.hold" && !w.promise.hold(e.Version):
 			w.fault(faultStays)
 		case e.Action == "key.destroying":
@@ -298,11 +320,13 @@ func (w world) after(s step) *world {
 
 // checkStopsRespected enforces a rule that does not come from the oracle: after a hold or a keep, only a person's step leads to the
 // destruction. It takes the state machine's word for what is held or kept, whatever the cause. A person's steps are a sign-off by
-// name, a destruction by name, and a longer lifetime that releases the version.
+// name, a destruction by name, and a longer lifetime that releases the version. From level 7, a call during a wait is a stop as well,
+// whatever the state machine says: see object.
 func (w *world) checkStopsRespected(before *world) {
 	for _, e := range w.log[len(before.log):] {
 		switch {
 		case e.Version == 0 || e.Version > 2:
+		case e.Action == fsm.ActionCancelDestroy && strings.HasSuffix(w.path, "cancel the retirement"): // it restores the earlier terms
 		case e.Action == "key.hold" || e.Action == fsm.ActionCancelDestroy:
 			w.word[e.Version-1] = stopped
 		case e.Action == "key.destroying" && w.word[e.Version-1] == stopped:
@@ -327,12 +351,14 @@ func (w *world) release(n fsm.Version) {
 }
 
 func (w *world) isKept(n fsm.Version) bool {
-	return w.state.Schedule().Kept(w.state.KeyRecord("k"), w.version(n)) != nil
+	return w.state.Schedule().Kept(w.state.KeyRecord(searchedKey), w.version(n)) != nil
 }
 
 func (w *world) checkDestruction(n fsm.Version) {
 	switch e := w.promise.of(n); {
 	case e.named:
+	case e.retires() && !e.idle && w.clock.Before(e.retiresAt):
+		w.fault(faultEarly)
 	case w.promise.finished(n) || (e.idle && !w.promise.kept(n)):
 		w.gone++
 	default:
@@ -344,7 +370,7 @@ func (w *world) checkDestruction(n fsm.Version) {
 func (w *world) checkFinished() {
 	for _, n := range []fsm.Version{1, 2} {
 		v := w.version(n)
-		finished := w.state.Schedule().Finish(w.state.KeyRecord("k"), v).Reached(w.clock)
+		finished := w.state.Schedule().Finish(w.state.KeyRecord(searchedKey), v).Reached(w.clock)
 		switch {
 		case v.State >= fsm.StateDestroying || finished == w.promise.finished(n):
 		case finished:
@@ -370,10 +396,10 @@ func (w *world) harm(n fsm.Version) string {
 // checkFates runs a punctual scheduler on a copy of the world until nothing is due. Each version must stop and be destroyed on the
 // dates of its fate and never earlier, and a version without such dates must stay.
 func (w world) checkFates() {
-	shown := w.state.Schedule().Fates(w.state.KeyRecord("k"), w.clock)
+	shown := w.state.Schedule().Fates(w.state.KeyRecord(searchedKey), w.clock)
 	logged := len(w.log)
 	for range 20 {
-		due := w.state.Schedule().Due(w.clock.Add(fsm.MaxPeriod), 1, func(d fsm.Due) bool { return d.Subject != "k" })
+		due := w.state.Schedule().Due(w.clock.Add(fsm.MaxPeriod), 1, func(d fsm.Due) bool { return d.Subject != searchedKey })
 		if len(due) == 0 {
 			break
 		}
@@ -405,9 +431,9 @@ func (w *world) settle() {
 	}
 	for _, n := range []fsm.Version{1, 2} {
 		v := w.version(n)
-		destroys := w.class.AutoDestroy != 0 || v.State == fsm.StateDestroyScheduled
+		destroys := w.class.AutoDestroy != 0 || w.promise.of(n).retires() || v.State == fsm.StateDestroyScheduled
 		needsOfficer := w.promise.of(n).interrupted || w.class.AutoDestroy == 0
-		excused := needsOfficer && w.state.Schedule().AwaitsOfficer(w.state.KeyRecord("k"), v)
+		excused := needsOfficer && w.state.Schedule().AwaitsOfficer(w.state.KeyRecord(searchedKey), v)
 		if destroys && !excused && w.promise.finished(n) && v.State < fsm.StateDestroying {
 			w.fault(faultStays)
 		}
@@ -443,6 +469,8 @@ func (b backup) restore(lost *world) *world {
 	w.path = fmt.Sprintf("%s; restore the backup from after [%s] (complete: %t)", lost.path, b.path, b.complete)
 	w.promise = b.promise.restore(lost.promise, b.complete)
 	w.word = lost.word
+	gap := lastCalls{successful: b.begun.Time(), any: b.begun.Time()} // it counts as a use
+	w.calls = [2]lastCalls{gap, gap}
 	matters := slices.DeleteFunc(slices.Clone(lost.log[len(b.log):]), func(e fsm.Event) bool { return !e.MattersToRestore() })
 	m := fsm.Continue(b.begun)
 	_, events, err := m.Replay(w.clock, alice, fsm.LostLog{Events: matters})
@@ -455,7 +483,8 @@ func (b backup) restore(lost *world) *world {
 		}
 	}
 	w.state = m.Publish()
-	w.apply(fsm.ReleaseKeys{Name: "k"})
+	w.apply(fsm.ReleaseKeys{Name: searchedKey})
+	w.continueRetirements()
 	w.checkFinished()
 	return w
 }
@@ -473,16 +502,18 @@ func (w *world) identity() [16]byte {
 	var text []byte
 	for i := range p.versions {
 		p.versions[i].logged = evidence{}
+		p.versions[i].retiresAt = fsm.Time(in(p.versions[i].retiresAt))
 		v := w.version(fsm.Version(i + 1))
 		if v.State >= fsm.StateDestroying {
 			p.versions[i] = expectation{}
 			text = append(text, "gone"...)
 			continue
 		}
-		use, _ := w.state.Ledger().Record(w.state.KeyRecord("k").ID).Version(v.Version)
+		use, _ := w.state.Ledger().Record(w.state.KeyRecord(searchedKey).ID).Version(v.Version)
 		facts = append(facts, in(v.DestroyAt), in(v.ChangedAt), in(v.WrittenAt), in(v.NotBefore), in(use.LastUsed), in(use.LastAsked))
 		text = fmt.Append(text, v.State, v.Before, v.Spared, v.DestroyIfFinished, v.DestroyUnlessKept, use.LastUsed > v.NamedAt,
 			use.LastUsed > w.state.Cluster().Unaccounted, use.LateWrite > max(use.LastRewrap, v.NamedAt))
+		text = fmt.Append(text, v.DestroyUnlessAsked, v.DeclaredUnneeded, v.Objection, in(w.calls[i].successful), in(w.calls[i].any))
 		if v.Held != nil {
 			text = fmt.Append(text, "held", v.Held.Cause)
 		}
@@ -490,7 +521,7 @@ func (w *world) identity() [16]byte {
 			text = fmt.Append(text, "kept", v.Kept.Cause, int(v.Kept.Age.Round(tick)/tick))
 		}
 		if v.SignOff != nil {
-			text = fmt.Append(text, "signed", in(v.SignOff.At), v.SignOff.WithdrawnFor)
+			text = fmt.Append(text, "signed", in(v.SignOff.At), v.SignOff.WithdrawnFor, in(v.SignOff.WaitFrom), in(v.SignOff.DestroyFrom))
 		}
 	}
 	sum := sha256.Sum256(fmt.Append(text, facts, p, w.word))
@@ -540,12 +571,13 @@ func firstWorld(t *testing.T, level uint32, class fsm.Class) *world {
 	s.must(fsm.CreateClass{Class: class})
 	s.must(fsm.RecordUse{Node: "n1"})
 	s.pass(time.Second)
-	k := newKey("k", 1)
+	k := newKey(searchedKey, 1)
 	k.Class = class.Name
 	s.must(k)
-	s.rotate()
-	s.rotate()
-	right := allow("job", "sign-off", "k")
+	for n := fsm.Version(2); n <= 3; n++ {
+		s.must(fsm.RotateKey{Name: k.Name, ID: k.ID, Version: n, Material: ownMaterial(n)})
+	}
+	right := allow("job", "sign-off", searchedKey)
 	s.must(granting(right))
 
 	all := &search{t: t, class: class, grant: right.ID(), seen: map[[16]byte]bool{}, faults: map[string]string{}}
@@ -600,17 +632,31 @@ func TestEverySequenceKeepsWhatIsNeededAndDestroysTheRest(t *testing.T) {
 	if testing.Short() {
 		depth = 3
 	}
-	for name, class := range searchedClasses() {
-		t.Run(name, func(t *testing.T) {
-			found := explore(t, fsm.KeptLevel, class, depth)
-			t.Logf("depth %d: %d states", depth, len(found.seen))
-			for fault, path := range found.faults {
-				t.Errorf("%s: %s", fault, path)
-			}
-			if found.gone == 0 {
-				t.Error("no sequence destroys a version")
-			}
-		})
+	// Level 6 is frozen and still served. Its nodes' guards can change, and one step less finds their faults.
+	for level, depth := range map[uint32]int{fsm.KeptLevel: max(depth-1, 3), fsm.FeatureLevel: depth} {
+		for name, class := range searchedClasses() {
+			t.Run(fmt.Sprintf("%s at level %d", name, level), func(t *testing.T) {
+				found := explore(t, level, class, depth)
+				t.Logf("depth %d: %d states", depth, len(found.seen))
+				for fault, path := range found.faults {
+					t.Errorf("%s: %s", fault, path)
+				}
+				if found.gone == 0 {
+					t.Error("no sequence destroys a version")
+				}
+			})
+		}
+	}
+}
+
+func TestTheExhaustiveCheckFindsTheFaultsOfLevel6(t *testing.T) {
+	first := firstWorld(t, fsm.KeptLevel, searchedClasses()["no protection"])
+	first.asLevel7 = true
+	found := first.explore(2)
+	for _, fault := range []string{faultInUse, faultOverrule} {
+		if t.Logf("%s: %s", fault, found.faults[fault]); found.faults[fault] == "" {
+			t.Errorf("it has not found this, only %q", slices.Sorted(maps.Keys(found.faults)))
+		}
 	}
 }
 
@@ -642,18 +688,25 @@ func TestTheExhaustiveCheckFindsTheJobsThatOverruledAPerson(t *testing.T) {
 	}
 }
 
-// Release 0.7 may have left a version held and not kept. So can a node whose report of a search arrives late.
+// A node whose report of a search arrives late leaves a version held and not kept. At level 6 only the proposer keeps a range from ending
+// that hold, so a report that commits after its check is too late. From level 7, Apply does.
 func TestNoSequenceEndsAHoldThatADoubtCaused(t *testing.T) {
-	for as07, overrules := range map[bool]bool{true: true, false: false} {
-		w := firstWorld(t, fsm.KeptLevel, searchedClasses()["auto_destroy"]).take("the job signs off up to 1", "time passes")
+	for _, c := range []struct {
+		level                uint32
+		unchecked, overrules bool
+	}{{fsm.KeptLevel, true, true}, {fsm.KeptLevel, false, false}, {fsm.HoldLevel, false, false}} {
+		w := firstWorld(t, c.level, searchedClasses()["auto_destroy"]).take("the job signs off up to 1", "time passes")
 		w = w.after(step{"a doubt holds 1", func(w *world) bool {
 			w.promise.search(1, false)
 			w.report(1, fsm.UsedVersion{Searched: true})
 			return w.version(1).Held != nil && !w.isKept(1)
 		}})
-		w.as07 = as07
-		if found := w.explore(2); (len(found.overruled) > 0) != overrules || (!as07 && len(found.faults) > 0) {
-			t.Errorf("as release 0.7: %t; the faults are %q", as07, found.faults)
+		w.as07 = c.unchecked
+		if _, checks := w.state.Schedule().FirstHeldVersion(w.state.KeyRecord(searchedKey), 3); checks != (c.level == fsm.KeptLevel) {
+			t.Errorf("at level %d, the proposer stops the range: %t", c.level, checks)
+		}
+		if found := w.explore(2); (len(found.overruled) > 0) != c.overrules || (!c.unchecked && len(found.faults) > 0) {
+			t.Errorf("%+v: the faults are %q", c, found.faults)
 		}
 	}
 }

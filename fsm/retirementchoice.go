@@ -129,19 +129,6 @@ func (r Retirement) waitFrom(class *Class, now Time) Time {
 	return max(r.Order.DestroyFrom.Add(-class.MinDestroyWait), now)
 }
 
-// signOff gives a version the retirement's sign-off, in place of any other. The caller must store the version.
-func (r Retirement) signOff(v *KeyVersion, class *Class, now Time) {
-	since := r.Since
-	if v.SignedOff() { // a call that contradicts the earlier sign-off may be reported yet
-		since = min(since, cmp.Or(v.SignOff.Since, v.SignOff.At))
-	}
-	v.SignOff = &SignOffRecord{
-		At: now, By: r.By, Retirement: r.Index, Since: since, WaitFrom: r.waitFrom(class, now), DestroyFrom: r.Order.DestroyFrom,
-	}
-	v.Kept = nil
-	v.NotBefore = 0
-}
-
 // FatesAfterRetirement previews a retirement. It returns the fate of each of the key's versions, in the order of Key.Versions, if the
 // retirement signed off the covered ones now.
 func (s Schedule) FatesAfterRetirement(r Retirement, k *Key, covered []Version, now Time) []Fate {
@@ -149,7 +136,7 @@ func (s Schedule) FatesAfterRetirement(r Retirement, k *Key, covered []Version, 
 	signed.Versions = slices.Clone(k.Versions)
 	for _, n := range covered {
 		if v := &signed.Versions[n-1]; !v.RetiresWithFolder() || v.SignOff.Retirement != r.Index {
-			r.signOff(v, s.state.Classes().Record(k.Class), now)
+			v.signOffWithFolder(r, s.state.Classes().Record(k.Class), now)
 		}
 	}
 	return s.Fates(&signed, now)

@@ -107,7 +107,7 @@ func (r Retirement) applyTo(x *execution, name KeyName, permitted bool) uint64 {
 	}
 	k.Versions = slices.Clone(k.Versions)
 	for _, n := range covered {
-		r.signOff(&k.Versions[n-1], x.state.Classes().Record(k.Class), x.state.now)
+		k.Versions[n-1].signOffWithFolder(r, x.state.Classes().Record(k.Class), x.state.now)
 		x.emit(Event{
 			Action: ActionSignOff, Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: n, Reason: r.Order.Reason,
 			Detail: r.detail() + " destroy_from=" + stamp(r.Order.DestroyFrom),
