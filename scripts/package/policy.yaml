@@ -5,8 +5,7 @@
 # Add the ID from "conclave status", so that no other cluster accepts the file.
 # cluster: ID
 
-# The first three classes rotate their keys without a person. This file needs
-# feature level 6, which a new cluster has.
+# The first three classes rotate their keys without a person.
 classes:
   # For data that you keep. A version encrypts for at most a year, and
   # decrypts until you destroy it. It is not for a blind index, whose old

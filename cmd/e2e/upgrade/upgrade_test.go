@@ -47,7 +47,9 @@ func rollingUpgrade(u *upgrade) {
 
 	u.thereAndBack()
 	u.nodeByNode()
+	u.orderAtLevel6()
 	u.raise()
+	u.level7Holds()
 	u.startTheReleaseAgain()
 
 	u.finish()
