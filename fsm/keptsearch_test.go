@@ -242,6 +242,7 @@ func versionSteps(n fsm.Version) []step {
 				if named {
 					w.object(n)
 				}
+				w.calls[n-1].any = w.clock
 				w.promise.search(n, v.State == fsm.StateDestroyScheduled && v.DestroyIfFinished)
 				w.refuse(n, fsm.Refusal{Searched: true})
 			})

@@ -54,6 +54,8 @@ func factsOf(s *fsm.State) facts {
 		f.permits(k.Renewal != nil, k.Name, "renews itself")
 		for _, v := range k.Versions {
 			f.permits(v.SignedOff(), k.Name, "signed off", fmt.Sprint(v.Version))
+			retires := v.RetiresWithFolder() && !s.Schedule().Fates(&k, s.Time())[v.Version-1].DestroyAt.IsZero()
+			f.permits(retires, k.Name, "goes with its folder", fmt.Sprint(v.Version))
 		}
 	}
 	for w := range s.Wallets().All("") {

@@ -201,7 +201,8 @@ func (p restoreProperty) checkEntry(h timeline) {
 	}
 	given := slices.DeleteFunc(m.facts.looserThan(before.facts), ofNewKey)
 	exempt := m.urgency() == fsm.Routine || slices.ContainsFunc(m.events, fsm.Event.AddsIrreplaceableData)
-	exempt = exempt || m.action == fsm.ActionSignOff // it lets nobody use a key, and an incomplete restore withdraws it
+	// A sign-off lets nobody use a key, and an incomplete restore withdraws it. A folder's retirement makes them too.
+	exempt = exempt || (len(m.events) > 0 && m.events[0].Action == fsm.ActionSignOff)
 	if m.action == fsm.ActionActivate && m.state.Time() == before.state.Time() {
 		return // a recorded clock stands still, so the activation looks like part of the creation
 	}

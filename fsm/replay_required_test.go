@@ -103,6 +103,9 @@ func (p restoreProperty) checkExamples() {
 	scheduled.must(ofK(fsm.ActionDeactivate, 1, "r"))
 	scheduled.must(ofK(fsm.ActionDestroy, 1, "r"))
 	p.checkExample(*scheduled.stage, func(c changer) { c.do(ofK(fsm.ActionCancelDestroy, 1, "r")) })
+	retired := newFolder(p.T, "f/a")
+	retired.retire()
+	p.checkExample(*retired.stage, func(c changer) { c.do(fsm.CancelRetirement{Folder: "f"}) })
 	p.checkExample(*newRenewing(p.T).stage, func(c changer) { c.do(fsm.EndRenewal{Key: "k"}) })
 	p.checkExample(*start, func(c changer) { c.review(c.holder("b1"), fsm.CodeOK, true, grants[1:]...) })
 }
@@ -141,6 +144,14 @@ func (p restoreProperty) checkRareHistories() {
 	}
 	check(newRenewing(p.T).stage, fsm.EndRenewal{Key: "k"}, standingOrder, theftOf("root", 0))
 	check(signedOff(p.T).stage, fsm.WithdrawSignOff{Name: "k"})
+
+	f := newFolder(p.T, "f/a", "f/b")
+	p.check(p.record(f.stage, f.retire))
+	p.check(p.record(f.stage, func() {
+		f.live(85)
+		f.must(fsm.CancelRetirement{Folder: "f"})
+		f.finish()
+	}))
 
 	renewed := newRenewing(p.T)
 	p.check(p.record(renewed.stage, func() { renewed.run(120) }))
