@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"slices"
 	"time"
 )
@@ -64,25 +63,6 @@ func (s Schedule) AwaitsOfficer(k *Key, v *KeyVersion) bool {
 	}
 	class := s.state.Classes().Record(k.Class)
 	return !k.mayRetire(class, v) || (class.AutoDestroy == 0 && !v.RetiresWithFolder())
-}
-
-// AutoDestructions returns the expected destruction dates of the key's finished versions, which are those that no data needs any more. The
-// dates assume that nobody intervenes. A version whose destruction is not planned yet is left out.
-func (s Schedule) AutoDestructions(k *Key, now Time) map[Version]Time {
-	class := cmp.Or(s.state.Classes().Record(k.Class), new(Class))
-	dates := map[Version]Time{}
-	for _, e := range k.duesIn(class) {
-		if e.kind == DueDestroy && k.VersionRecord(e.version).DestroyIfFinished {
-			dates[e.version] = s.DestructionDate(k.VersionRecord(e.version))
-		}
-		// A step that is waiting for a suspension to end has no date in Until, so the estimate falls back on the due date or the present
-		// time.
-		if e.kind == DueRetire {
-			scheduled := max(s.step(k, class, e.kind, e.version, e.at).Until, e.at, now)
-			dates[e.version] = scheduled.Add(class.MinDestroyWait)
-		}
-	}
-	return dates
 }
 
 // mayBeInCloud reports whether a version may have been exported to a cloud key manager. In case of doubt it returns true: when the

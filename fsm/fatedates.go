@@ -14,10 +14,18 @@ import (
 //
 // A version whose destruction has begun has the zero Fate.
 type Fate struct {
-	// StopsAt is when the version stops decrypting or verifying. It is set only together with DestroyAt, and may be in the past. The
-	// version stops when the waiting period before its destruction begins, or when its recipient period ends if that is earlier.
+	// StopsAt is when the version stops decrypting or verifying, and may be in the past. The version stops when the waiting period before
+	// its destruction begins, or when its recipient period ends if that is earlier. It is zero if neither has a date.
 	StopsAt   Time
 	DestroyAt Time
+	// CallsHold is set with DestroyAt if a call before that date holds the destruction.
+	CallsHold bool
+	// WithFolder is set if the retirement of the key's folder destroys the version, and not its class or a command that names it.
+	WithFolder bool
+	// ProtectedUntil and NeededUntil say from when a person can order the destruction, if the version stays unused. Before ProtectedUntil,
+	// the class demands an override. Before NeededUntil, the order needs a sign-off or ChangeKey.Unneeded. Each is zero if its rule does
+	// not apply now, or if no date ends it. Both are zero for the active primary version, and if DestroyAt is set.
+	ProtectedUntil, NeededUntil Time
 	// Kept is the evidence that the version is still needed, or nil. Kept and DestroyAt are both set if a person has named a kept version
 	// and ordered its destruction.
 	Kept     *Keep
@@ -25,7 +33,7 @@ type Fate struct {
 	// Sequel predicts the version's fate after the next rotation. It is set only if WaitsFor is WaitRotation.
 	Sequel Sequel
 
-	// retiresAt is when the key's class will schedule the version's destruction. It is zero if the destruction already has a date.
+	// retiresAt is when the schedule will order the version's destruction. It is zero if the destruction already has a date.
 	retiresAt Time
 }
 
@@ -85,8 +93,10 @@ func (s Schedule) fate(k *Key, class *Class, v *KeyVersion, step KeyStep, now Ti
 	switch hasDate := !step.Until.IsZero(); {
 	case step.Kind == DueDestroy && hasDate && !s.willBeHeld(k, v, now):
 		f.StopsAt, f.DestroyAt = k.stopsAt(class, v, due), step.Until
+		f.CallsHold = v.CallsHoldDestruction() || s.state.IsProtectedWhileInUse(k, v)
 	case step.Kind == DueRetire && hasDate:
 		f.StopsAt, f.DestroyAt, f.retiresAt = k.stopsAt(class, v, due), due.Add(v.retirementWait(class, due)), due
+		f.CallsHold = true
 	case f.Kept != nil:
 	case step.Kind == DueDestroy:
 		f.WaitsFor = WaitOfficer
@@ -99,7 +109,42 @@ func (s Schedule) fate(k *Key, class *Class, v *KeyVersion, step KeyStep, now Ti
 	default:
 		f.WaitsFor = WaitOrder
 	}
+	if f.DestroyAt.IsZero() {
+		f.StopsAt = k.processingEnd(class, v)
+		f.ProtectedUntil, f.NeededUntil = s.protectionEnds(k, class, v, now)
+	}
+	bySchedule := step.Kind == DueRetire || (step.Kind == DueDestroy && v.DestroyIfFinished)
+	f.WithFolder = bySchedule && v.RetiresWithFolder() && !s.isRetirementCancelled(k, v)
 	return f
+}
+
+// protectionEnds computes Fate.ProtectedUntil and Fate.NeededUntil.
+func (s Schedule) protectionEnds(k *Key, class *Class, v *KeyVersion, now Time) (protected, needed Time) {
+	if v.Version == k.Primary && v.State == StateActive { // its next use moves both dates
+		return 0, 0
+	}
+	if until := s.state.ProtectedUntil(k, v); until.After(now) {
+		protected = until
+	}
+	isNeededAt := func(at Time) bool {
+		cause, _ := s.state.whyNeeded(k, v, at, at, v.Held == nil)
+		return cause != ""
+	}
+	if !s.state.isPersonalOrder(ChangeKey{Name: k.Name, Action: ActionDestroy}) || !isNeededAt(now) {
+		return protected, 0
+	}
+	// State.whyNeeded alone has the rule. These are the times at which its answer can change.
+	use, _ := s.state.Ledger().Record(k.ID).Version(v.Version)
+	changes := []Time{
+		use.LastUsed.Add(RecentUse), use.LastAsked.Add(RecentUse), s.state.usesRecordedSince(class).Add(RecentUse), s.Finish(k, v).At,
+	}
+	slices.Sort(changes)
+	for _, at := range changes {
+		if at.After(now) && !isNeededAt(at) {
+			return protected, at
+		}
+	}
+	return protected, 0
 }
 
 // willBeHeld reports whether a destruction will be held when its date comes. That happens, for example, after the class got a longer
@@ -115,14 +160,27 @@ func (k *Key) stopsAt(class *Class, v *KeyVersion, waitBegins Time) Time {
 	if v.State == StateDestroyScheduled {
 		waitBegins = v.ChangedAt
 	}
-	switch {
-	case !k.Processes():
-	case v.processingEnded():
-		return min(waitBegins, v.Dates.ProcessingEndedAt)
-	case v.State < StateCompromised && class.RecipientPeriod != 0 && k.Kind().ClassPeriods:
-		return min(waitBegins, v.ActivatedAt.Add(class.RecipientPeriod))
+	return earlier(k.processingEnd(class, v), waitBegins)
+}
+
+// processingEnd returns when a recipient period stops, or has stopped, a version from opening its data. It is zero if none does.
+func (k *Key) processingEnd(class *Class, v *KeyVersion) Time {
+	end := k.recipientPeriodEnd(class, v)
+	if v.processingEnded() {
+		end = v.Dates.ProcessingEndedAt
 	}
-	return waitBegins
+	if end.IsZero() || !k.Processes() {
+		return 0
+	}
+	return end
+}
+
+// recipientPeriodEnd returns when the class's recipient period ends for a version, or zero if it does not apply.
+func (k *Key) recipientPeriodEnd(class *Class, v *KeyVersion) Time {
+	if v.State >= StateCompromised || class.RecipientPeriod == 0 || v.ActivatedAt.IsZero() || !k.Kind().ClassPeriods {
+		return 0
+	}
+	return v.ActivatedAt.Add(class.RecipientPeriod)
 }
 
 // retiresAfterLastExpiry reports whether the class will automatically destroy a version of an issuer's key, after the last certificate or

@@ -66,9 +66,8 @@ func TestARangeSkipsAKeptVersionAndCoversTheOthers(t *testing.T) {
 	if !slices.Equal(covered, []fsm.Version{2}) || !slices.Equal(skipped, []fsm.Skipped{want}) {
 		t.Errorf("it covers %v and skips %v", covered, skipped)
 	}
-	dates := s.m.State().Schedule().AutoDestructions(k, s.clock)
-	if len(dates) != 1 || dates[2] != s.clock.Add(27*aDay) {
-		t.Errorf("the planned destructions are %v", dates)
+	if !s.fateOf(1).DestroyAt.IsZero() || s.fateOf(2).DestroyAt != s.clock.Add(27*aDay) || !s.fateOf(3).DestroyAt.IsZero() {
+		t.Errorf("the fates are %+v", s.m.State().Schedule().Fates(k, s.clock))
 	}
 	s.live(26.75)
 	s.wantStates(fsm.StateDeactivated, fsm.StateDestroyScheduled, fsm.StateActive)

@@ -214,9 +214,7 @@ func (s Schedule) Calendar(k *Key) Calendar {
 		if v.State == StatePreActive && v.Dates != nil {
 			c.Versions[i].Originator = v.Dates.DeactivateAt
 		}
-		if v.State < StateCompromised && class.RecipientPeriod != 0 && !v.ActivatedAt.IsZero() && k.Kind().ClassPeriods {
-			c.Versions[i].Recipient = v.ActivatedAt.Add(class.RecipientPeriod)
-		}
+		c.Versions[i].Recipient = k.recipientPeriodEnd(class, &k.Versions[i])
 	}
 	return c
 }

@@ -145,7 +145,7 @@ func byKeyboard(t *testing.T, c *rig.Cluster) {
 	look(b, "create")
 	enter("Name", "shop/orders")
 	enter("Create the key with version 1", browser.Enter)
-	b.Await("Created key shop/orders (aes-256-gcm, class standard). Version 1 is active.")
+	b.Await("Created key shop/orders (aes-256-gcm, class standard). Version 1 is in use.")
 
 	enter("Change class", browser.Enter)
 	enter("audited", browser.Enter)

@@ -177,7 +177,7 @@ func TestPasskeys(t *testing.T) {
 	c.Refuses(t, "conclave key destroy old/ledger")
 	c.Run(t, "conclave request approve "+id+" --yes --cert olga.crt --key olga.key; conclave key destroy old/ledger")
 	for _, n := range c.Nodes {
-		c.Run(t, "conclave key show old/ledger --addr "+n.API+" | grep destroy-scheduled")
+		c.Run(t, "conclave key show old/ledger --addr "+n.API+" --field state | grep destroy-scheduled")
 	}
 	o.verifyFromTheLog(id)
 

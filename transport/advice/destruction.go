@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -30,10 +32,10 @@ func HeldDestructions(k *vaultpb.Key) (all []string) {
 			continue
 		}
 		target := suggest.Args("%s --version %d", k.GetName(), v.GetVersion())
-		if fsm.FateCause(v.GetDestructionHeldFor()) == fsm.BecauseUnfinished {
-			all = append(all, fmt.Sprintf("the destruction of version %d waits, because the version ceased to be finished, or was kept (%s); "+
-				"cancel it (%s), and retire the version again when it is finished", v.GetVersion(),
-				suggest.Command("conclave key dependants %s", target), suggest.Command("conclave key cancel-destroy %s", target)))
+		cancel := suggest.Command("conclave key cancel-destroy %s", target)
+		if v.GetDestructionHeldFor() != "" {
+			all = append(all, quote.Line(fmt.Sprintf("the destruction of version %d waits, because %s (%s); cancel it (%s), or, %s",
+				v.GetVersion(), HoldCause(v), suggest.Command("conclave key dependants %s", target), cancel, orderAgain(v, target))))
 			continue
 		}
 		cause := "a restore or a recovery"
@@ -42,21 +44,53 @@ func HeldDestructions(k *vaultpb.Key) (all []string) {
 		}
 		if len(k.GetSteps()) > 0 && !slices.ContainsFunc(k.GetSteps(), needsOfficer) {
 			again := "its class will schedule it again"
-			if v.GetFinish().GetStatement() == "" {
+			if v.GetFate().GetWithFolder() {
+				again = "the retirement of its folder will schedule it again"
+			} else if v.GetFinish().GetStatement() == "" {
 				again += " only after a new sign-off"
 			}
 			all = append(all, fmt.Sprintf("%s interrupted the destruction of version %d, and %s; to keep the version, run: %s",
-				cause, v.GetVersion(), again, suggest.Command("conclave key cancel-destroy %s", target)))
+				cause, v.GetVersion(), again, cancel))
 			continue
 		}
-		why, override := cause+" removed its date", suggest.Part(nil)
-		if v.GetDestructionHeldFor() != "" {
-			why = "it is in use (" + suggest.Command("conclave key dependants %s", target) + ")"
-			override = suggest.Args("--override-in-use --reason WHY")
-		}
-		all = append(all, fmt.Sprintf("the destruction of version %d waits, because %s; cancel it (%s), or start a new "+
-			"waiting period (%s)", v.GetVersion(), why, suggest.Command("conclave key cancel-destroy %s", target),
-			suggest.Command("conclave key destroy %s %s", target, override)))
+		all = append(all, fmt.Sprintf("the destruction of version %d waits, because %s removed its date; cancel it (%s), or start a new "+
+			"waiting period (%s)", v.GetVersion(), cause, cancel, suggest.Command("conclave key destroy %s", target)))
 	}
 	return all
+}
+
+// HoldCause says why a version's destruction is held. It names the caller if the reply does.
+func HoldCause(v *vaultpb.KeyVersion) string {
+	caller := "a caller"
+	if named := v.GetFate().GetHeldByCaller(); named != "" {
+		caller = actorName(named)
+	}
+	switch cause := fsm.FateCause(v.GetDestructionHeldFor()); {
+	case cause == fsm.BecauseAsked:
+		return caller + " asked for it"
+	case cause == fsm.BecauseUsed:
+		return caller + " used it"
+	case cause == fsm.BecauseHandedOut:
+		return "its clients keep the secret, and may still need it"
+	case cause == fsm.BecauseUnrecorded:
+		return "the record of its uses has a gap"
+	case fsm.FateCause(v.GetFinish().GetKeptFor()) == fsm.BecauseOrdered:
+		return "someone has kept it"
+	case fsm.FateCause(v.GetFinish().GetWithdrawnFor()) == fsm.BecauseRecalled:
+		return "the retirement of its folder was cancelled"
+	}
+	return "the version ceased to be finished, or was kept"
+}
+
+// orderAgain says how a held destruction can go ahead. The override comes last, because it gives up the hold.
+func orderAgain(v *vaultpb.KeyVersion, target suggest.Part) string {
+	text := "if no data needs it, start a new waiting period"
+	if until := v.GetFate().GetProtectedUntil(); until != nil {
+		text += " from " + plain.Date(until.AsTime())
+	}
+	text += " (" + suggest.Command("conclave key destroy %s --unneeded", target) + ")"
+	if fsm.FateCause(v.GetDestructionHeldFor()) == fsm.BecauseUnfinished {
+		return text
+	}
+	return text + "; to erase it whatever callers do, run: " + suggest.Command("conclave key destroy %s --override-in-use --reason WHY", target)
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -42,30 +43,69 @@ var undatedTexts = map[fsm.Wait]string{
 // FateText says what becomes of a version if nobody acts. It returns "" for a destroyed version.
 func FateText(v Fated) string {
 	f := v.GetFate()
-	kept := Kept(v.GetFinish()) + keeper(f)
-	switch {
-	case f == nil:
+	if f == nil {
 		return ""
-	case f.GetKind() == FateKept:
-		return quote.Line(kept + "; if no data needs it, run: " + f.GetCommand())
-	case f.GetKind() == FateDated && kept != "":
-		return quote.Line(fateDates(f) + ", as a person ordered, although it is " + kept)
-	case f.GetKind() == FateDated:
-		return fateDates(f)
-	case fsm.Wait(f.GetWaitsFor()) == fsm.WaitRotation:
-		return "no date: " + sequel(f)
 	}
-	return quote.Line("no date: " + waitText(f.GetWaitsFor()))
+	kept := Kept(v.GetFinish())
+	if kept != "" {
+		kept += keeper(f)
+	}
+	var clauses []string
+	add := func(applies bool, clause string) {
+		if applies {
+			clauses = append(clauses, clause)
+		}
+	}
+	if f.GetKind() == FateDated {
+		dates := fateDates(f)
+		if kept != "" {
+			dates += ", as a person ordered, although it is " + kept
+		}
+		add(true, dates)
+		add(f.GetCallsHold(), "a call before then holds the destruction")
+		add(!f.GetCallsHold(), "no call holds the destruction")
+		return quote.Line(strings.Join(clauses, "; "))
+	}
+	undated := "no date: "
+	if f.GetStopsAt() != nil {
+		add(true, stopDate(f, cmp.Or(useWords[f.GetRemainingUse()].doing, "working"))+", at the end of its recipient period")
+		undated = ""
+	}
+	switch {
+	case f.GetKind() == FateKept:
+		add(true, kept)
+	case fsm.Wait(f.GetWaitsFor()) == fsm.WaitRotation:
+		add(true, undated+sequel(f))
+	default:
+		add(true, undated+waitText(f.GetWaitsFor()))
+	}
+	add(f.GetWithFolder(), "it then goes with the retirement of its folder")
+	add(f.GetHeldByCaller() != "", "a call by "+actorName(f.GetHeldByCaller())+" has held its destruction")
+	protected, needed := timeOf(f.GetProtectedUntil()), timeOf(f.GetNeededUntil())
+	add(!protected.IsZero(), "its class protects it, so it can be destroyed from "+plain.Date(protected)+" at the earliest")
+	add(needed.After(protected), "unless someone states that no data needs it, it can be destroyed from "+plain.Date(needed)+" at the earliest")
+	add(f.GetKind() == FateKept, "if no data needs it, run: "+f.GetCommand())
+	return quote.Line(strings.Join(clauses, "; "))
 }
+
+func actorName(actor string) string { return string(fsm.WhoOf(fsm.Actor(actor))) }
 
 func waitText(wait string) string { return cmp.Or(undatedTexts[fsm.Wait(wait)], "it waits for "+wait) }
 
-func fateDates(f *vaultpb.VersionFate) string {
-	stops := "stops"
+func stopDate(f *vaultpb.VersionFate, doing string) string {
+	stops := "stops "
 	if f.GetStopsAt().AsTime().Before(time.Now()) {
-		stops = "stopped"
+		stops = "stopped "
 	}
-	return stops + " working on " + plain.Date(f.GetStopsAt().AsTime()) + ", and is destroyed on " + plain.Date(f.GetDestroyAt().AsTime())
+	return stops + doing + " on " + plain.Date(f.GetStopsAt().AsTime())
+}
+
+func fateDates(f *vaultpb.VersionFate) string {
+	dates := stopDate(f, "working") + ", and is destroyed on " + plain.Date(f.GetDestroyAt().AsTime())
+	if f.GetWithFolder() {
+		dates += ", with the retirement of its folder"
+	}
+	return dates
 }
 
 // sequel says what follows a version's replacement.
@@ -79,7 +119,7 @@ func sequel(f *vaultpb.VersionFate) string {
 
 // keeper says who kept a version and why, as far as the fate has that.
 func keeper(f *vaultpb.VersionFate) string {
-	who := string(fsm.WhoOf(fsm.Actor(f.GetKeptBy())))
+	who := actorName(f.GetKeptBy())
 	switch {
 	case f.GetKeptBy() == "":
 		return ""

@@ -43,6 +43,7 @@ var withdrawalTexts = map[fsm.FateCause]string{
 	fsm.BecauseHeld:      "because its destruction was held",
 	fsm.BecauseSearched:  "because a call that named no version may have been for it",
 	fsm.BecauseWritten:   "because an earlier write with it was reported afterwards",
+	fsm.BecauseRecalled:  "because the retirement of its folder was cancelled",
 }
 
 // Withdrawal says when and why a version's sign-off was withdrawn, or returns "".
@@ -65,6 +66,8 @@ func FinishText(f *vaultpb.VersionFinish) string {
 	date := plain.Date(f.GetAt().AsTime())
 	text := "not finished"
 	switch {
+	case f.GetFinished() && fsm.Statement(f.GetStatement()) == fsm.BySignOff && f.GetWithFolder():
+		text = fmt.Sprintf("finished: %s signed it off with its folder on %s", actorName(f.GetSignedOffBy()), date)
 	case f.GetFinished() && fsm.Statement(f.GetStatement()) == fsm.BySignOff:
 		text = fmt.Sprintf("finished: %s signed it off on %s", fsm.WhoOf(fsm.Actor(f.GetSignedOffBy())), date)
 	case fsm.Statement(f.GetStatement()) == fsm.ByExpiry && f.GetFinished():

@@ -144,7 +144,25 @@ func Destructions(reply *vaultpb.SignOffReply, dryRun bool) []string {
 	for _, g := range groupVersions(reply.GetDestructions(), date) {
 		clauses = append(clauses, VersionRanges(g.versions)+verb+g.shared)
 	}
+	for _, g := range groupVersions(reply.GetWaiting(), (*vaultpb.AutoDestruction).GetWaitsFor) {
+		clauses = append(clauses, quote.Line("the destruction of "+VersionRanges(g.versions)+" has no date yet: "+waitText(g.shared)))
+	}
 	return clauses
+}
+
+// KeptAmongDeleted warns that the destruction of a whole key takes its kept versions too. It returns "" if the key has none.
+func KeptAmongDeleted(k *vaultpb.Key) string {
+	var kept []uint32
+	for _, v := range k.GetVersions() {
+		if v.GetFinish().GetKeptFor() != "" {
+			kept = append(kept, v.GetVersion())
+		}
+	}
+	if len(kept) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the deletion also destroys what was kept because data may need it: %s; see why with %s, and undo the deletion with %s",
+		VersionRanges(kept), suggest.Command("conclave key show %s", k.GetName()), suggest.Command("conclave key cancel-destroy %s", k.GetName()))
 }
 
 type versionGroup struct {

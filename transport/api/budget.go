@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -59,7 +60,8 @@ func (s keysServer) keyWithUses(k fsm.Key) *vaultpb.Key {
 		v := &k.Versions[i]
 		pb.Versions[i].DestroyAt = stamp(now.Schedule().DestructionDate(v))
 		pb.Versions[i].Finish = finishToPB(uses.AssessVersionFinish(now, &k, v, at))
-		pb.Versions[i].Fate = fateToPB(fate, k.Name, v.Version, v.Version < k.Primary)
+		pb.Versions[i].Fate = fateToPB(fate, &k, v.Version)
+		pb.Versions[i].Standing = advice.VersionStanding(now, &k, v, fate, at)
 	}
 	pb.Steps = stepsToPB(now.Schedule().Steps(&k, at))
 	pb.RollsOver = k.RollsOver(now.Classes().Record(k.Class))

@@ -88,11 +88,12 @@ func conversions() map[string]conversion {
 			pb := usedVersion()
 			proto.Merge(pb, &vaultpb.KeyVersion{Finish: finishToPB(uses.VersionFinish{SignOff: version.SignOff})})
 			proto.Merge(pb, &vaultpb.KeyVersion{Fate: &vaultpb.VersionFate{Kind: "undated"}}) // the handlers set it, from the schedule
+			proto.Merge(pb, &vaultpb.KeyVersion{Standing: "in use"})
 			return pb
 		}, map[string][]string{
 			"last_used_at": {"Version"}, "encryptions": {"Version"}, "encryption_bound": {"Version"},
 			"master_generation": {"Generation"}, "origin": {"Imported"}, "activate_at": {"Dates"}, "deactivate_at": {"Dates"}, "processing_ended_at": {"Dates"},
-			"destruction_held_for": {"Held"}, "finish": {"SignOff"}, "fate": {},
+			"destruction_held_for": {"Held"}, "finish": {"SignOff"}, "fate": {}, "standing": {},
 			"exported_at": {"Dates"}, "suspended_for": {"State", "Suspension"}, "suspended_index": {"State", "Suspension"},
 		},
 			map[string]string{
@@ -101,6 +102,7 @@ func conversions() map[string]conversion {
 				"ChangedIndex": internal,
 				"WrittenAt":    "its dependants have it", "DestroyIfFinished": internal, "Spared": internal,
 				"Kept": "finish has it, if it holds in the key's class", "NamedAt": internal, "DestroyUnlessKept": internal,
+				"DestroyUnlessAsked": "the fate says whether a call holds", "Objection": internal, "DeclaredUnneeded": "the log has it",
 				"PublishFor": "the steps say what follows", "IssuedUntil": "likewise", "NotBefore": "likewise",
 				"Before": internal, "PublicKey": "GetPublicKey shows it", "Blob": secret, "MAC": secret,
 			}},

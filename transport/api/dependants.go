@@ -5,6 +5,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/keydates"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
 	"github.com/conclave-vault/conclave/vault/policy"
@@ -22,11 +23,14 @@ func (s keysServer) ListDependants(ctx context.Context, r *vaultpb.ListDependant
 			Old: r.GetOld(), EndingWithin: duration(r.GetEndingWithin()), IdleFor: duration(r.GetIdleFor()),
 			Token: r.GetPageToken(), Size: int(r.GetPageSize()),
 		})
-		return &vaultpb.ListDependantsReply{Items: each(p.Versions, dependantsToPB), NextPageToken: p.Next, Index: p.Index}, err
+		now := fsm.TimeOf(s.vault.Control.Now())
+		items := each(p.Versions, func(d uses.VersionDependants) *vaultpb.VersionDependants { return dependantsToPB(d, p.State, now) })
+		return &vaultpb.ListDependantsReply{Items: items, NextPageToken: p.Next, Index: p.Index}, err
 	})
 }
 
-func dependantsToPB(d uses.VersionDependants) *vaultpb.VersionDependants {
+func dependantsToPB(d uses.VersionDependants, s *fsm.State, now fsm.Time) *vaultpb.VersionDependants {
+	v := d.Record.VersionRecord(d.Version)
 	pb := &vaultpb.VersionDependants{
 		Key: string(d.Key), Version: uint32(d.Version), State: d.State.String(),
 		Callers: each(d.Callers, versionCallerToPB), CallersHidden: d.Hidden, OtherUses: d.Overflow.Count,
@@ -35,14 +39,14 @@ func dependantsToPB(d uses.VersionDependants) *vaultpb.VersionDependants {
 		Copies: each(d.Copies, copyToPB), Ends: each(d.Ends, versionEndToPB), NeedsOverride: d.Protected,
 		Obstacles: each(d.Obstacles, func(o dependence.Obstacle) string { return string(o) }),
 		Finish:    finishToPB(d.VersionFinish), LateWriteAt: stamp(d.LateWrite), UnmovedWriteAt: stamp(d.UnmovedWrite),
-		Fate: fateToPB(d.Fate, d.Key, d.Version, d.Replaced),
+		Fate: fateToPB(d.Fate, d.Record, d.Version), Standing: advice.VersionStanding(s, d.Record, v, d.Fate, now),
 		Remainder: &vaultpb.VersionRemainder{
 			Writes: d.Remainder.Writes, Rewraps: d.Remainder.Rewraps, Signers: d.Remainder.Signers,
 			Principals: each(d.Remainder.Callers, func(who fsm.Actor) string { return string(who) }),
 		},
 	}
-	if d.Fate.Kept != nil && !d.Hidden {
-		pb.Fate.KeptBy = string(d.Fate.Kept.Caller)
+	if pb.Fate != nil && !d.Hidden {
+		nameCallers(pb.Fate, s, d.Record, v)
 	}
 	for _, c := range d.Earlier {
 		earlier := versionCallerToPB(c.Caller)

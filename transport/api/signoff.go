@@ -21,13 +21,15 @@ func (s keysServer) SignOff(ctx context.Context, r *vaultpb.SignOffRequest) (*va
 		if err != nil {
 			return nil, err
 		}
-		return &vaultpb.SignOffReply{
+		reply := &vaultpb.SignOffReply{
 			Key: s.keyWithUses(out.Key), Index: out.Index, Needs: each(out.Needs.Rules, approvalToPB),
 			Versions:         each(out.Versions, func(v fsm.Version) uint32 { return uint32(v) }),
 			OtherCallers:     each(out.Others, func(who fsm.Actor) string { return string(who) }),
 			OtherCallerCount: uint32(out.OtherCount), CallersIncomplete: out.Incomplete,
-			Skipped: each(out.Skipped, skippedToPB), Stopped: out.Stopped, Destructions: each(out.Destructions, autoDestructionToPB),
-		}, nil
+			Skipped: each(out.Skipped, skippedToPB), Stopped: out.Stopped,
+		}
+		addDestructions(reply, out)
+		return reply, nil
 	})
 }
 
@@ -43,8 +45,16 @@ func skippedToPB(s fsm.Skipped) *vaultpb.SkippedVersion {
 	return &vaultpb.SkippedVersion{Version: uint32(s.Version), Cause: string(s.Cause), At: stamp(s.At)}
 }
 
-func autoDestructionToPB(l fsm.Loss) *vaultpb.AutoDestruction {
-	return &vaultpb.AutoDestruction{Version: uint32(l.Version), At: stamp(l.At)}
+// addDestructions says when the versions that a sign-off covers are destroyed, or what that date waits for.
+func addDestructions(reply *vaultpb.SignOffReply, out uses.SignedOff) {
+	for _, n := range out.Versions {
+		switch f := out.Fates[n-1]; {
+		case !f.DestroyAt.IsZero():
+			reply.Destructions = append(reply.Destructions, &vaultpb.AutoDestruction{Version: uint32(n), At: stamp(f.DestroyAt)})
+		case f.WaitsFor == fsm.WaitRelease || f.WaitsFor == fsm.WaitExpiry:
+			reply.Waiting = append(reply.Waiting, &vaultpb.AutoDestruction{Version: uint32(n), WaitsFor: string(f.WaitsFor)})
+		}
+	}
 }
 
 // finishToPB returns nil for a version about which nothing was ever stated, and which is not kept.
@@ -61,31 +71,47 @@ func finishToPB(s uses.VersionFinish) *vaultpb.VersionFinish {
 		pb.SignedOffBy = string(s.SignOff.By)
 		pb.WithdrawnAt = stamp(s.SignOff.WithdrawnAt)
 		pb.WithdrawnFor = string(s.SignOff.WithdrawnFor)
+		pb.WithFolder = s.SignOff.Retirement != 0
 	}
 	return pb
 }
 
-// fateToPB returns nil for a version whose destruction has begun. It leaves out who kept the version.
-func fateToPB(f fsm.Fate, key fsm.KeyName, version fsm.Version, replaced bool) *vaultpb.VersionFate {
+// fateToPB returns nil for a version whose destruction has begun. It names no caller: see nameCallers.
+func fateToPB(f fsm.Fate, k *fsm.Key, version fsm.Version) *vaultpb.VersionFate {
+	pb := &vaultpb.VersionFate{
+		StopsAt: stamp(f.StopsAt), DestroyAt: stamp(f.DestroyAt), CallsHold: f.CallsHold, WithFolder: f.WithFolder,
+		ProtectedUntil: stamp(f.ProtectedUntil), NeededUntil: stamp(f.NeededUntil), RemainingUse: advice.RemainingUse(k),
+	}
 	switch {
 	case !f.DestroyAt.IsZero():
-		return &vaultpb.VersionFate{Kind: advice.FateDated, StopsAt: stamp(f.StopsAt), DestroyAt: stamp(f.DestroyAt)}
+		pb.Kind = advice.FateDated
 	case f.Kept != nil:
-		return &vaultpb.VersionFate{Kind: advice.FateKept, Command: advice.ReleaseCommand(string(key), uint32(version), replaced)}
+		pb.Kind, pb.Command = advice.FateKept, advice.ReleaseCommand(string(k.Name), uint32(version), version < k.Primary)
 	case f.WaitsFor == "":
 		return nil
+	default:
+		pb.Kind, pb.WaitsFor, pb.ThenWaitsFor = advice.FateUndated, string(f.WaitsFor), string(f.Sequel.WaitsFor)
+		pb.StopsAfter, pb.DestroyedAfter = period(f.Sequel.StopsAfter), period(f.Sequel.DestroyedAfter)
 	}
-	return &vaultpb.VersionFate{
-		Kind: advice.FateUndated, WaitsFor: string(f.WaitsFor), ThenWaitsFor: string(f.Sequel.WaitsFor),
-		StopsAfter: period(f.Sequel.StopsAfter), DestroyedAfter: period(f.Sequel.DestroyedAfter),
+	return pb
+}
+
+// addKeepers names the callers whose calls have kept versions or held their destruction, if the reader may see the key's callers.
+func addKeepers(pb *vaultpb.Key, s *fsm.State, reader policy.Principal, k *fsm.Key) {
+	for i, v := range pb.GetVersions() {
+		hasCaller := v.GetFinish().GetKeptFor() != "" || v.GetDestructionHeldFor() != ""
+		if hasCaller && v.GetFate() != nil && uses.CanSeeCallers(s, reader, k) {
+			nameCallers(v.Fate, s, k, &k.Versions[i])
+		}
 	}
 }
 
-// addKeepers names the callers whose calls have kept versions, if the reader may see the key's callers.
-func addKeepers(pb *vaultpb.Key, s *fsm.State, reader policy.Principal, k *fsm.Key) {
-	for i, v := range pb.GetVersions() {
-		if v.GetFinish().GetKeptFor() != "" && v.GetFate() != nil && uses.CanSeeCallers(s, reader, k) {
-			v.Fate.KeptBy = string(k.Versions[i].Kept.Caller)
-		}
+// nameCallers is only for a reader who may see the key's callers.
+func nameCallers(pb *vaultpb.VersionFate, s *fsm.State, k *fsm.Key, v *fsm.KeyVersion) {
+	if kept := s.Schedule().Kept(k, v); kept != nil {
+		pb.KeptBy = string(kept.Caller)
+	}
+	if v.Held != nil && v.Held.Cause.IsClientCall() {
+		pb.HeldByCaller = string(v.Held.Caller)
 	}
 }

@@ -316,7 +316,7 @@ func TestAChangeIsWhatWasSeen(t *testing.T) {
 	v.get("change?" + with(one, []string{"confirm", "k"}).Encode()).says("What would happen") // no link changes anything
 	v.send(http.MethodPost, "change", one).says("not the key's name")
 	v.send(http.MethodPost, "change", with(one, []string{"confirm", "k", "reason", " "})).says("Give a reason")
-	v.send(http.MethodPost, "change", with(one, []string{"confirm", "k"})).says("active 1 compromised", "Version 1 compromised", "Version 2 active", "2 in all")
+	v.send(http.MethodPost, "change", with(one, []string{"confirm", "k"})).says("in use 1 compromised", "Version 1 compromised", "Version 2 in use", "2 in all")
 	v.get("change?name=k&do=destroy&version=1").says("becomes destroy-scheduled, and is erased in")
 }
 
@@ -448,7 +448,7 @@ func TestAnApprovalIsOfWhatWasShown(t *testing.T) {
 	v, node, _ := locally(t, c, olga)
 	v.get("request?id="+ids["old"]).says("Destroy all versions of key old", "!Last use") // she may not read the key
 	loggedIn(t, c, c.Issue(fsm.RoleAuditor, "eve", time.Hour, 0)).says("key old administrator/ada waits for approval").
-		get("request?id=" + ids["old"]).says("The key is deactivated")
+		get("request?id=" + ids["old"]).says("State: verifies only")
 	for says, lie := range map[string]func(*vaultpb.RequestReply){
 		"Name dear":        func(r *vaultpb.RequestReply) { r.Request.Words = harmless.GetWords() },
 		"not the request":  func(r *vaultpb.RequestReply) { r.Request.Command = harmless.GetCommand() },

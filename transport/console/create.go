@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -90,7 +91,7 @@ func (v *visit) createKey(req *vaultpb.CreateKeyRequest, again func(error) error
 	}
 	k := reply.GetKey()
 	return v.confirmKey(k, fmt.Sprintf("Created key %s (%s, class %s). Version %d is %s.",
-		k.GetName(), k.GetAlgorithm(), k.GetClass(), k.GetPrimaryVersion(), k.GetState()))
+		k.GetName(), k.GetAlgorithm(), k.GetClass(), k.GetPrimaryVersion(), advice.KeyStanding(k)))
 }
 
 // confirmKey confirms a change on the key's page, or in the list if the viewer may not read the key as it is now.

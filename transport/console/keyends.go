@@ -47,12 +47,15 @@ type datedKey struct {
 	Unchecked bool     // a period ends soon, and the calendar could not say whether that needs a person
 }
 
-// StateBadge is not green while the key needs a person.
-func (k datedKey) StateBadge(state string) badge {
-	if tone(state) == "good" && (len(k.Ends) > 0 || k.Unchecked) {
-		return badge{"plain", state}
+// Badges shows a standing of the key or of one of its versions. It is not green while the key needs a person.
+func (k datedKey) Badges(standing string) []badge {
+	all := standingBadges(standing)
+	for i, b := range all {
+		if b.Tone == "good" && (len(k.Ends) > 0 || k.Unchecked) {
+			all[i].Tone = "plain"
+		}
 	}
-	return badge{tone(state), state}
+	return all
 }
 
 func endsSoon(k *vaultpb.Key) bool {

@@ -34,7 +34,7 @@ func TestAKeyThatStopsSoonIsNotGreen(t *testing.T) {
 	c := endingKeys(t)
 	v := loggedIn(t, c, c.Issue(fsm.RoleUser, "lena", time.Hour, 0))
 	allow(t, c, &vaultpb.Grant{Who: "lena", Path: "*", Actions: []string{"operator"}})
-	const green = `badge good">active`
+	const green = `badge good">in use`
 	for _, page := range []string{"key?name=", "keys?q="} {
 		if strings.Contains(v.get(page+"stopping").says("stops in 3 days").body, green) {
 			t.Errorf("%s shows a key that stops in green", page)

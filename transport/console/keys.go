@@ -73,14 +73,30 @@ func (k keyView) OtherLabels() []*vaultpb.Label {
 	})
 }
 
-// troubled counts the versions that the key's own state does not tell of.
-func troubled(k *vaultpb.Key) map[string]int {
-	all := map[string]int{}
-	for _, v := range k.GetVersions() {
-		if state := v.GetState(); state != k.GetState() && tone(state) == "bad" {
-			all[state]++
+// troubled counts the versions that the key's own standing does not tell of.
+func troubled(k *vaultpb.Key) (all []badge) {
+	count := func(tone, words string, applies func(*vaultpb.KeyVersion) bool) {
+		n := 0
+		for _, v := range k.GetVersions() {
+			if applies(v) {
+				n++
+			}
+		}
+		if n > 0 {
+			all = append(all, badge{tone, text(n) + " " + words})
 		}
 	}
+	differs := func(v *vaultpb.KeyVersion, state fsm.KeyState) bool {
+		return v.GetState() == state.String() && v.GetState() != k.GetState()
+	}
+	count("bad", "compromised", func(v *vaultpb.KeyVersion) bool { return differs(v, fsm.StateCompromised) })
+	count("bad", "to destroy", func(v *vaultpb.KeyVersion) bool {
+		return differs(v, fsm.StateDestroying) || (differs(v, fsm.StateDestroyScheduled) && v.GetDestroyAt() != nil)
+	})
+	count("warn", "held for an officer", func(v *vaultpb.KeyVersion) bool {
+		return v.GetVersion() != k.GetPrimaryVersion() && advice.AwaitsOfficer(v.GetState(), v.GetDestroyAt() != nil)
+	})
+	count("plain", "kept", func(v *vaultpb.KeyVersion) bool { return v.GetFinish().GetKeptFor() != "" })
 	return all
 }
 

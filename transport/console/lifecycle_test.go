@@ -38,7 +38,7 @@ func TestAFormSaysWhatItWillDoAndWhatItDid(t *testing.T) {
 	v.submit("name", "a b", "algorithm", "ed25519").says("each part between slashes")
 	v.submit("name", "k", "algorithm", "ed25519", "labels", "team").says("has no value")
 	v.submit("name", "k", "algorithm", "aes-256-gcm", "labels", "team = web\r\n\r\nenv=a=b", "users", "bob, kim,").
-		says("Created key k (aes-256-gcm, class standard). Version 1 is active.", "team=web", "env=a=b", "bob label users", "kim label users")
+		says("Created key k (aes-256-gcm, class standard). Version 1 is in use.", "team=web", "env=a=b", "bob label users", "kim label users")
 	for _, step := range []struct{ link, button, did string }{
 		{"Rotate to version 2…", "Rotate to version 2", "Rotated to version 2 of k."},
 		{"Suspend…", "Suspend versions 1 and 2", "Suspended versions 1 and 2 of k."},
@@ -129,11 +129,11 @@ func TestAKeysPageLeadsWithItsVersions(t *testing.T) {
 	c.Propose(fsm.ChangeKey{Name: "k", Version: 1, Action: fsm.ActionDeactivate, Reason: "old"})
 	c.Propose(fsm.ChangeKey{Name: "k", Version: 1, Action: fsm.ActionDestroy})
 	v, node, _ := locally(t, c, c.AdminCertificate)
-	v.get("key?name=k").says("Version 13 active primary", "Deactivate version 2…", "!Version 1 ", "!kim: mac,", "!Labels")
+	v.get("key?name=k").says("Version 13 in use primary", "Deactivate version 2…", "!Version 1 ", "!kim: mac,", "!Labels")
 	if n := strings.Count(v.body, "<bdi>kim</bdi>"); n != 1 {
 		t.Errorf("kim's access is listed %d times", n)
 	}
-	v.follow("Older versions").says("Version 1 destroy-scheduled", "kim: mac, 1 time", "Destruction in 7 days")
+	v.follow("Older versions").says("Version 1 goes on 20", "kim: mac, 1 time", "Destruction in 7 days")
 
 	month := func(m time.Month) *timestamppb.Timestamp {
 		return timestamppb.New(time.Date(2020, m, 1, 0, 0, 0, 0, time.UTC))

@@ -117,7 +117,7 @@ func TestASignOffNeedsARightAndAnOldVersion(t *testing.T) {
 }
 
 func TestAWithdrawalSaysWhatBecomesOfADestruction(t *testing.T) {
-	for ifFinished, want := range map[bool]string{true: "It ceased to be finished", false: "It will still be destroyed"} {
+	for ifFinished, want := range map[bool]string{true: "because someone has kept it", false: "It will still be destroyed"} {
 		c := transporttest.Start(t, "n1")
 		storedKey(t, c)
 		must(c.Client(nil).SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "k", Below: 2}))

@@ -116,12 +116,24 @@ type versionRow struct {
 // Dependants has a line for each thing that needs the version.
 func (r versionRow) Dependants() []string { return advice.DependantLines(r.Use) }
 
-// Undated says why the version has no date of destruction, where the page does not say so already.
-func (r versionRow) Undated() string {
-	if r.GetFate().GetKind() != advice.FateUndated || advice.AwaitsOfficer(r.GetState(), r.GetDestroyAt() != nil) {
+// Outlook says what becomes of the version, where the rest of its row does not say so already.
+func (r versionRow) Outlook() string {
+	f := r.GetFate()
+	hasDates := f.GetProtectedUntil() != nil || f.GetNeededUntil() != nil
+	saidElsewhere := f.GetKind() == advice.FateKept || advice.AwaitsOfficer(r.GetState(), r.GetDestroyAt() != nil)
+	if saidElsewhere && !hasDates {
 		return ""
 	}
 	return advice.FateText(r.KeyVersion)
+}
+
+// StillDoes says what the version does after a planned deactivation, or returns "".
+func (r versionRow) StillDoes(p plan) string {
+	stops := r.GetFate().GetStopsAt()
+	if p.Event != keydates.OriginatorEnd || (stops != nil && !stops.AsTime().After(p.At.AsTime())) {
+		return ""
+	}
+	return advice.StillDoes(r.GetFate().GetRemainingUse())
 }
 
 // callers names the latest callers of a version, each once.

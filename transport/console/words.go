@@ -39,7 +39,8 @@ var words = template.FuncMap{
 	"place": advice.Place, "rotation": rotation, "controls": controls, "callers": callers, "lastUsedAt": advice.LastUse,
 	"finish": advice.FinishText, "finishable": finishable, "signedOff": signedOff, "periodEnded": periodEnded,
 	"keepCause": advice.KeepCause, "unmovedWrite": advice.UnmovedWrite, "agreementStopped": advice.AgreementStopped,
-	"signedOffWhileScheduled": advice.SignedOffWhileScheduled,
+	"signedOffWhileScheduled": advice.SignedOffWhileScheduled, "holdCause": advice.HoldCause,
+	"keyStanding": advice.KeyStanding, "standingOf": advice.StandingOf, "badges": standingBadges,
 
 	"nextStep": advice.Standing, "scheduleHarm": advice.ScheduleHarm, "destroyingClass": advice.DestroyingClass,
 

@@ -28,3 +28,10 @@ func (r catalog) warnOfDependants(ctx context.Context) {
 		r.warn("%s", strings.TrimSuffix(f.Text+": "+strings.Join(f.Details, "; "), ": "))
 	}
 }
+
+// noteKeptVersions names the kept versions of a key that is about to be deleted. Vault's clients expect a reply without a body.
+func (r catalog) noteKeptVersions(k *vaultpb.Key) {
+	if notice := advice.KeptAmongDeleted(k); notice != "" {
+		r.notices = append(r.notices, notice)
+	}
+}

@@ -3,6 +3,7 @@ package transit_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -96,6 +97,9 @@ func TestATrimLeavesKeptAndHeldVersions(t *testing.T) {
 	w.expect(200, `"plaintext":"aGk="`, "owner", "PUT", "shop/decrypt/k", decrypts[1])
 
 	w.expect(204, "", "owner", "DELETE", "shop/keys/k", "")
+	if got := w.header.Get("Warning"); !strings.Contains(got, "data may need it: versions 2 to 3;") {
+		t.Errorf("the deletion of kept versions has the warning %q", got)
+	}
 	w.wantDated(1, 2, 3, 4)
 }
 

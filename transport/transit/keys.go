@@ -455,6 +455,7 @@ func (r catalog) deleteKey(ctx context.Context) (any, error) {
 	case !labelled(k, deletionLabel):
 		return nil, invalid("deletion is not allowed for this key: set deletion_allowed in its config first")
 	}
+	r.noteKeptVersions(k)
 	may, err := r.access.Explain(ctx, &vaultpb.ExplainRequest{Action: "key.destroy", Path: r.key()})
 	switch { // a refused deletion must not leave the key suspended
 	case err != nil:

@@ -31,7 +31,7 @@ type VersionDependants struct {
 	VersionFinish
 	// Fate says when the version will be destroyed, or why not. Fate.Kept names a caller, so do not show it if Hidden is true.
 	Fate         fsm.Fate
-	Replaced     bool
+	Record       *fsm.Key // the whole key. It names callers too, and must not be modified.
 	LateWrite    fsm.Time // see fsm.KeyVersion.WrittenAt
 	UnmovedWrite fsm.Time // see fsm.Schedule.WriteMissedByRewrapAt
 

@@ -59,6 +59,7 @@ type DependantsPage struct {
 	Versions []VersionDependants
 	Next     string
 	Index    uint64
+	State    *fsm.State // from which the versions were described
 }
 
 func (q DependantsQuery) validate() error {
@@ -118,7 +119,7 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 			ids = append(ids, keys.Keys[i].ID)
 		}
 	}
-	page := DependantsPage{Next: keys.Next, Index: keys.Index}
+	page := DependantsPage{Next: keys.Next, Index: keys.Index, State: s}
 	if len(ids) == 0 {
 		return page, nil
 	}
@@ -144,7 +145,7 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 			d.Remainder = remainders[v.Version]
 			d.addLostWrites(s, k)
 			d.VersionFinish = AssessVersionFinish(s, k, v.KeyVersion, fsm.TimeOf(now))
-			d.Fate, d.Replaced = fates[v.Version-1], v.Version < k.Primary
+			d.Fate, d.Record = fates[v.Version-1], k
 			d.Protected = s.CheckNotInUse(k, v.Version, fsm.TimeOf(now)) != nil
 			d.Obstacles = d.obstacles(s, k, idleSince)
 			if names {

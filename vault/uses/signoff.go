@@ -20,8 +20,8 @@ type SignedOff struct {
 	// Stopped means that the range was cut short before the last version in Skipped, because Apply would not have
 	// skipped that version by itself.
 	Stopped bool
-	// Destructions lists the automatic destructions that the key's class plans for the signed-off versions.
-	Destructions []fsm.Loss
+	// Fates has the fate of each of the key's versions after the sign-off, in the order of Key.Versions.
+	Fates []fsm.Fate
 
 	// OtherCount is how many identities, apart from the signer, have used the signed-off versions. Others names them, if the
 	// signer may see callers' names.
@@ -113,12 +113,7 @@ func (out *SignedOff) addVersions(s *fsm.State, cmd fsm.SignOff, now fsm.Time) {
 	covered, skipped := s.Schedule().Covers(&out.Key, cmd)
 	out.Versions = covered
 	out.Skipped = append(skipped, out.Skipped...)
-	dates := s.Schedule().AutoDestructions(&out.Key, now)
-	for _, n := range covered {
-		if at, planned := dates[n]; planned {
-			out.Destructions = append(out.Destructions, fsm.Loss{Key: out.Key.Name, Version: n, Kind: fsm.DueDestroy, At: at})
-		}
-	}
+	out.Fates = s.Schedule().Fates(&out.Key, max(now, s.Time()))
 }
 
 func (out *SignedOff) addCallers(s *fsm.State, signer fsm.Actor, record UseRecord) {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	_ "embed"
 	"errors"
@@ -196,7 +197,7 @@ func KeyVersions(ctx context.Context, c *client.Client, _ *cobra.Command, args [
 	}
 	var versions []string
 	for _, v := range slices.Backward(reply.GetKey().GetVersions()) {
-		versions = append(versions, Described(strconv.FormatUint(uint64(v.GetVersion()), 10), v.GetState()))
+		versions = append(versions, Described(strconv.FormatUint(uint64(v.GetVersion()), 10), cmp.Or(v.GetStanding(), v.GetState())))
 	}
 	return versions, nil
 }

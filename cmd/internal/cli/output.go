@@ -91,6 +91,7 @@ func brief(answer any, o Object) Object {
 			o = o.Without("skipped_controls")
 		}
 		o = o.Without("steps", "rolls_over").With("next_step", advice.Standing(answer.GetKey()))
+		o = o.Set("state", advice.KeyStanding(answer.GetKey()))
 	case *vaultpb.IssuerReply:
 		hidden = map[string]bool{"warnings": true} // they are said on stderr
 	case *vaultpb.StatusReply: // what matters of these is said as a warning

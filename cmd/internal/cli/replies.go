@@ -2,7 +2,7 @@ package cli
 
 import (
 	"cmp"
-	"slices"
+	"fmt"
 	"strings"
 	"time"
 
@@ -46,47 +46,59 @@ var statusTable = Layout{
 		As("at", "digest_index"), As("release", "version"), At("seal"), protectionColumn, At("hsm"), At("hsm_library"), At("error")),
 }
 
-// KeyState is why a key cannot be used, if it cannot, and which of its other versions others may know, or are to be destroyed.
+// KeyState is the standing of a key's primary version, followed by the other versions that need attention.
 func KeyState(o Object) any {
-	state, _ := o.Get("state").(string)
+	state := TextOf(o.Get("state"))
 	versions, _ := o.Get("versions").([]any)
-	all := []string{Stopped(state, o)}
+	all := []string{Stopped(state, o)} // for a reply without a standing
+	others := map[string][]any{}       // any: as Cell takes lists
+	for _, v := range objects(versions) {
+		if standing := TextOf(v.Get("standing")); standing != "" && v.Get("version") == o.Get("primary_version") {
+			all[0] = standing
+			continue
+		}
+		for _, concern := range concernsOf(v, fsm.StateNamed(state)) {
+			others[concern] = append(others[concern], v.Get("version"))
+		}
+	}
 	if object, ok := o.Get("object").(Object); ok {
 		all = append(all, handedOut(object))
 	}
-	for _, concern := range []struct {
-		words  string
-		states []string
-	}{{"compromised", []string{"compromised"}}, {"to destroy", []string{"destroy-scheduled", "destroying"}}} {
-		var those []any
-		for _, v := range objects(versions) {
-			is, _ := v.Get("state").(string)
-			if fateOf(v).Get("kind") == advice.FateDated && slices.Contains(concern.states, "destroy-scheduled") {
-				is = "destroy-scheduled" // its class will schedule that
-			}
-			if slices.Contains(concern.states, is) && !awaitsOfficer(v) {
-				those = append(those, v.Get("version"))
-			}
+	for _, concern := range []string{areCompromised, areToGo, areToGoAnyway, areKept, areHeld} {
+		if those := others[concern]; those != nil {
+			all = append(all, fmt.Sprintf(concern, Look{}.Cell(those)))
 		}
-		if those != nil && !slices.Contains(concern.states, state) {
-			all = append(all, Look{}.Cell(those)+" "+concern.words)
-		}
-	}
-	var held, kept []any // any: as Cell takes lists
-	for _, v := range objects(versions) {
-		if awaitsOfficer(v) {
-			held = append(held, v.Get("version"))
-		} else if fateOf(v).Get("kind") == advice.FateKept {
-			kept = append(kept, v.Get("version"))
-		}
-	}
-	if kept != nil {
-		all = append(all, Look{}.Cell(kept)+" kept")
-	}
-	if held != nil {
-		all = append(all, "destruction of "+Look{}.Cell(held)+" held")
 	}
 	return strings.Join(all, ", ")
+}
+
+// What a list of keys says about versions other than the primary one.
+const (
+	areCompromised = "%s compromised"
+	areToGo        = "%s to destroy"
+	areToGoAnyway  = areToGo + advice.EvenIfCalled
+	areKept        = "%s kept"
+	areHeld        = "destruction of %s held"
+)
+
+// concernsOf leaves out what the state of the whole key says already.
+func concernsOf(version Object, key fsm.KeyState) (all []string) {
+	state, fate := fsm.StateNamed(TextOf(version.Get("state"))), fateOf(version)
+	compromised := state == fsm.StateCompromised || (state == fsm.StateDestroyScheduled && version.Get("compromised_at") != nil)
+	if compromised && key != fsm.StateCompromised {
+		all = append(all, areCompromised)
+	}
+	switch dated := fate.Get("kind") == advice.FateDated; {
+	case awaitsOfficer(version):
+		all = append(all, areHeld)
+	case fate.Get("kind") == advice.FateKept:
+		all = append(all, areKept)
+	case dated && fate.Get("calls_hold") != true:
+		all = append(all, areToGoAnyway)
+	case (dated || state == fsm.StateDestroying) && !key.Doomed():
+		all = append(all, areToGo)
+	}
+	return all
 }
 
 func awaitsOfficer(version Object) bool {
@@ -129,13 +141,16 @@ func handedOut(object Object) string {
 	return "handed out"
 }
 
-var versionTable = Layout{
-	Brief: []Column{At("version"), {"STATE", stateOf}, As("since", "changed_at"), {"LAST USED", lastUsed}, As("exported", "exported_at"),
-		{"NEXT", NextDate}, {"ORIGIN", foreignOrigin}, At("reason"),
-		{"DATA", finishOf}},
-	Wide: append([]Column{At("version"), {"STATE", stateOf}}, append(
-		ColumnsOf("origin", "reason", "created_at", "changed_at", "compromised_at", "destroy_at", "last_used_at", "exported_at"),
-		Column{"PLANNED", planned}, Column{"DATA", finishOf})...),
+func versionTable(k *vaultpb.Key) Layout {
+	next := func(version Object) any { return nextDate(k, version) } // any: as in Column
+	return Layout{
+		Brief: []Column{At("version"), {"STATE", stateOf}, As("since", "changed_at"), {"LAST USED", lastUsed}, As("exported", "exported_at"),
+			{"NEXT", next}, {"ORIGIN", foreignOrigin}, At("reason"),
+			{"DATA", finishOf}},
+		Wide: append([]Column{At("version"), {"STATE", stateOf}, As("NIST state", "state")}, append(
+			ColumnsOf("origin", "reason", "created_at", "changed_at", "compromised_at", "destroy_at", "last_used_at", "exported_at"),
+			Column{"PLANNED", planned}, Column{"DATA", finishOf})...),
+	}
 }
 
 var copyTable = Layout{
@@ -169,26 +184,57 @@ func foreignOrigin(o Object) any {
 	return o.Get("origin")
 }
 
-// NextDate is what happens to a version by itself, and when.
-func NextDate(o Object) any {
-	if awaitsOfficer(o) {
+// nextDate is what happens to a version by itself, and when. It returns any as every Column does.
+func nextDate(k *vaultpb.Key, version Object) any {
+	fate := fateOf(version)
+	stops, doesStop := fate.Get("stops_at").(time.Time)
+	ends, isDeactivated := version.Get("originator_period_ends_at").(time.Time)
+	doesStop = doesStop && version.Get("state") != "destroy-scheduled" && version.Get("processing_ended_at") == nil
+	replaced := k.GetNextRotationAt()
+	rotates := replaced != nil && version.Get("version") == k.GetPrimaryVersion() && version.Get("state") == "active"
+
+	var next Phrase
+	switch {
+	case awaitsOfficer(version):
 		return "waits for an officer"
-	}
-	if next := nextOfFate(o); next != nil {
-		return next
-	}
-	for _, date := range [][2]string{{"destroyed", "destroy_at"}, {"active", "activate_at"}, {"deactivated", "originator_period_ends_at"}} {
-		if date[1] == "activate_at" && o.Get("state") != "pre-active" { // a compromised version keeps its date
-			continue
+	case version.Get("state") == "pre-active" && version.Get("activate_at") != nil: // a compromised version keeps its date
+		return Phrase{"active", version.Get("activate_at")}
+	case rotates && (!isDeactivated || !ends.Before(replaced.AsTime())):
+		return replacement(version, replaced.AsTime())
+	case isDeactivated && (stops.IsZero() || ends.Before(stops)):
+		next = Phrase{"deactivated", ends}
+		if still := advice.StillDoes(TextOf(fate.Get("remaining_use"))); still != "" {
+			next = append(next, "("+still+")")
 		}
-		if v := o.Get(date[1]); v != nil {
-			return Phrase{date[0], v}
+		if doesStop {
+			next = append(next, "then")
 		}
 	}
-	if v := o.Get("recipient_period_ends_at"); v != nil && o.Get("processing_ended_at") == nil {
-		return Phrase{"recipient period ends", v}
+	if doesStop {
+		next = append(next, "stops", stops)
 	}
-	return nil
+	if destroyed := cmp.Or(fate.Get("destroy_at"), version.Get("destroy_at")); destroyed != nil {
+		if doesStop {
+			next = append(next, "and is")
+		}
+		next = append(next, "destroyed", destroyed)
+	}
+	if next == nil {
+		return nil
+	}
+	return next
+}
+
+// replacement is for a primary version that a rotation replaces before any date ends it.
+func replacement(version Object, at time.Time) Phrase {
+	next := Phrase{"replaced", at}
+	if at.Before(time.Now()) {
+		next = Phrase{"replacement was due", at}
+	}
+	if end := version.Get("deactivate_at"); end != nil { // a rotation passes this date on to the next version
+		next = append(next, "and the key is deactivated", end)
+	}
+	return next
 }
 
 func fateOf(version Object) Object {
@@ -196,39 +242,18 @@ func fateOf(version Object) Object {
 	return fate
 }
 
-// nextOfFate has both dates of a version that will be destroyed, after a deactivation that comes first. It is nil for other fates.
-func nextOfFate(version Object) Phrase {
-	stops, dated := fateOf(version).Get("stops_at").(time.Time)
-	if !dated {
-		return nil
-	}
-	var next Phrase
-	if ends, planned := version.Get("originator_period_ends_at").(time.Time); planned && ends.Before(stops) {
-		next = Phrase{"deactivated", ends, "then"}
-	}
-	if version.Get("state") != "destroy-scheduled" && version.Get("processing_ended_at") == nil {
-		next = append(next, "stops", stops, "and is")
-	}
-	return append(next, "destroyed", fateOf(version).Get("destroy_at"))
-}
+// StandingColumn shows the state of a version, or of its dependants, in the node's words.
+var StandingColumn = Column{"STATE", stateOf}
 
-// stateOf is a version's state, and which nodes never confirmed that they erased it.
+// stateOf is a version's standing, and which nodes never confirmed that they erased it.
 func stateOf(o Object) any {
+	standing := cmp.Or(TextOf(o.Get("standing")), TextOf(o.Get("state")))
 	if d, ok := o.Get("destruction").(Object); ok {
 		if except, ok := d.Get("except").([]any); ok && len(except) > 0 {
-			return Phrase{o.Get("state"), "except on", except}
+			return Phrase{standing, "except on", except}
 		}
 	}
-	if cause, _ := o.Get("destruction_held_for").(string); cause != "" {
-		return TextOf(o.Get("state")) + ", held for an officer (" + cause + ")"
-	}
-	if o.Get("signatures_refused") == true {
-		return TextOf(o.Get("state")) + ", signatures refused"
-	}
-	if o.Get("in_use_overridden") == true {
-		return TextOf(o.Get("state")) + ", with override"
-	}
-	return o.Get("state")
+	return standing
 }
 
 // finishOf is what has been stated about a version's data, or why it is kept. It returns any as every Column does.
@@ -238,6 +263,8 @@ func finishOf(version Object) any {
 	switch {
 	case keptFor != "":
 		return "kept (" + keptFor + ")"
+	case f.Get("finished") == true && f.Get("with_folder") == true:
+		return "finished (with its folder)"
 	case f.Get("finished") == true:
 		return "finished (" + TextOf(f.Get("statement")) + ")"
 	case f.Get("at") != nil:
@@ -269,7 +296,7 @@ func tables(answer any) map[string]Layout {
 		}
 		return all
 	case *vaultpb.KeyReply:
-		return map[string]Layout{"versions": versionTable, "copies": copyTable, "skipped_controls": skippedTable}
+		return map[string]Layout{"versions": versionTable(answer.GetKey()), "copies": copyTable, "skipped_controls": skippedTable}
 	case *vaultpb.IssuerReply:
 		return map[string]Layout{"certificates": authorityTable, "templates": templateTable}
 	case *vaultpb.StatusReply:

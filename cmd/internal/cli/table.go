@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/internal/quote"
+	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 )
 
@@ -265,12 +266,18 @@ const red, yellow, plainColour = "\x1b[31m", "\x1b[33m", "\x1b[0m"
 var colours = map[string]string{
 	"compromised": red, "destroyed compromised": red, "unreachable": red, "revoked": red, "damaged": red,
 	"suspended": yellow, "destroy-scheduled": yellow, "destroying": yellow, "sealed": yellow, "no lease": yellow, "draining": yellow, "drained": yellow, "removing": yellow, "held": yellow,
-	"ended": yellow, "limit held": yellow,
+	"ended": yellow, "limit held": yellow, "locked down": yellow, "being destroyed": yellow, "duplicate compromised": red,
 }
 
 func (l Look) tinted(title, text string) string {
 	first, _, _ := strings.Cut(text, ", ")
-	if c := colours[first]; l.colour && c != "" && (title == "STATE" || title == "STANDING") {
+	c := colours[first]
+	if strings.HasPrefix(first, advice.GoesOn) || strings.HasPrefix(first, "destruction held") {
+		c = yellow
+	} else if strings.HasPrefix(text, "destroyed, compromised") {
+		c = red
+	}
+	if l.colour && c != "" && (title == "STATE" || title == "STANDING") {
 		return c + text + plainColour
 	}
 	return text

@@ -64,9 +64,12 @@ func (c Calendar) loss(k *fsm.Key, l fsm.Loss) Entry {
 	schedule := c.State.Schedule()
 	endsKey := l.Kind == fsm.DueDeactivate && (l.Final || l.Lapsed(k))
 	switch {
-	case l.ByClass: // the alert follows when the class has scheduled the destruction, so that an officer can cancel it
+	case l.ByClass: // the alert follows when the destruction has been scheduled, so that an officer can cancel it
 		e.Renews = true
 		e.Detail = "by auto_destroy of class " + k.Class
+		if v.RetiresWithFolder() {
+			e.Detail = "by the retirement of its folder"
+		}
 		return e
 	case endsKey:
 		e.LastUse = c.lastUse(k)

@@ -62,6 +62,7 @@ func signOffWarnings(s *fsm.State, k *fsm.Key, c fsm.SignOff, now fsm.Time) (war
 	unnamed := 0
 	for i, f := range s.Schedule().FatesAfter(k, c, now) {
 		switch {
+		case f.WithFolder: // the retirement has its own approval, and this sign-off changes nothing about it
 		case f.WaitsFor == fsm.WaitRelease || f.WaitsFor == fsm.WaitExpiry:
 			unnamed++
 		case f.DestroyAt.IsZero():

@@ -299,7 +299,7 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 			return err
 		}
 	}
-	had, primary, err := n.makeKey(ctx, c)
+	had, primary, err := n.makeKey(ctx, e, c)
 	if err != nil {
 		return err
 	}
@@ -362,14 +362,15 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 }
 
 // makeKey makes the key unless an earlier run has. It returns what the authority has so far, and its key's primary version.
-func (n *newIssuer) makeKey(ctx context.Context, c *client.Client) (_ *vaultpb.Issuer, primary uint32, err error) {
+func (n *newIssuer) makeKey(ctx context.Context, e *cli.Env, c *client.Client) (_ *vaultpb.Issuer, primary uint32, err error) {
 	had, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: n.key.GetName()})
 	if k := kind.Of(err); k == kind.NotFound || k == kind.Denied {
 		if err := n.checkPlan(ctx, c); err != nil {
 			return nil, 0, err
 		}
-		_, err = c.CreateKey(ctx, &n.key)
+		made, err := c.CreateKey(ctx, &n.key)
 		n.created = err == nil
+		e.Warn(made.GetWarnings())
 		return nil, 1, err
 	} else if err != nil {
 		return nil, 0, err
@@ -396,6 +397,12 @@ func (n *newIssuer) makeKey(ctx context.Context, c *client.Client) (_ *vaultpb.I
 		return nil, 0, kind.New(kind.AlreadyExists, "key "+k.GetName()+" already exists and was imported, so someone may have a copy of it",
 			map[string]string{kind.MetaTry: suggest.Command("conclave key rotate %s", k.GetName()) +
 				", for a key that never leaves the cluster; or --existing"})
+	}
+	if warning := advice.DestroyedByClass(k); warning != "" {
+		e.Say("warning: %s", warning)
+	}
+	for _, undecided := range advice.UndecidedVersions(k) {
+		e.Say("%s", undecided)
 	}
 	i, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: k.GetName()})
 	return i.GetIssuer(), k.GetPrimaryVersion(), err

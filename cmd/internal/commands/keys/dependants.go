@@ -133,9 +133,10 @@ func showDependants(e *cli.Env, q *vaultpb.ListDependantsRequest, answer advice.
 	sayAll(e, advice.HowToSignOff(unfinished))
 	impact.SayFindings(e, answer.Gaps()...)
 	e.Say("%s", advice.Unseen)
+	version := []cli.Column{cli.At("key"), cli.At("version"), cli.StandingColumn}
 	return e.ShowItems(cli.Object{{Name: "items", Value: rows}}, cli.Layout{
-		Brief: cli.ColumnsOf("key", "version", "state", "idle", "detail"),
-		Wide:  cli.ColumnsOf("key", "version", "state", "idle", "last_used_at", "recorded_since", "detail"),
+		Brief: slices.Concat(version, cli.ColumnsOf("idle", "detail")),
+		Wide:  slices.Concat(version, cli.ColumnsOf("idle", "last_used_at", "recorded_since", "detail")),
 	})
 }
 
