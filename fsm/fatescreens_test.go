@@ -121,7 +121,7 @@ func TestAFateNamesTheRetirementOfAFolder(t *testing.T) {
 	s.must(fsm.RotateKey{Name: k.Name, ID: k.ID, Version: 2, Material: ownMaterial(9)})
 	s.pass(time.Hour)
 	date := s.clock.Add(90 * aDay)
-	s.must(fsm.RetireVersions{Folder: "shop", ReplacedBefore: s.clock, DestroyFrom: date, Algorithms: []string{k.Algorithm}, Reason: "moved"})
+	s.must(fsm.RetireVersions{Folder: "shop", ReplacedBefore: s.clock, DestroyFrom: date, Reason: "moved"})
 	state := s.m.State()
 	s.must(state.Schedule().NextRetirementStep(state.Cluster().Retirements[0], s.clock, func(*fsm.Key) bool { return true }))
 	fate := func() fsm.Fate { return s.m.State().Schedule().Fates(s.m.State().KeyRecord(k.Name), s.clock)[0] }

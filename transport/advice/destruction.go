@@ -92,5 +92,6 @@ func orderAgain(v *vaultpb.KeyVersion, target suggest.Part) string {
 	if fsm.FateCause(v.GetDestructionHeldFor()) == fsm.BecauseUnfinished {
 		return text
 	}
-	return text + "; to erase it whatever callers do, run: " + suggest.Command("conclave key destroy %s --override-in-use --reason WHY", target)
+	return text + "; to erase it whatever callers do, run: " +
+		suggest.Command("conclave key destroy %s --override-in-use --reason WHY", target)
 }

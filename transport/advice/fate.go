@@ -83,7 +83,8 @@ func FateText(v Fated) string {
 	add(f.GetHeldByCaller() != "", "a call by "+actorName(f.GetHeldByCaller())+" has held its destruction")
 	protected, needed := timeOf(f.GetProtectedUntil()), timeOf(f.GetNeededUntil())
 	add(!protected.IsZero(), "its class protects it, so it can be destroyed from "+plain.Date(protected)+" at the earliest")
-	add(needed.After(protected), "unless someone states that no data needs it, it can be destroyed from "+plain.Date(needed)+" at the earliest")
+	add(needed.After(protected),
+		"unless someone states that no data needs it, it can be destroyed from "+plain.Date(needed)+" at the earliest")
 	add(f.GetKind() == FateKept, "if no data needs it, run: "+f.GetCommand())
 	return quote.Line(strings.Join(clauses, "; "))
 }

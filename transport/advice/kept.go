@@ -161,8 +161,9 @@ func KeptAmongDeleted(k *vaultpb.Key) string {
 	if len(kept) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the deletion also destroys what was kept because data may need it: %s; see why with %s, and undo the deletion with %s",
-		VersionRanges(kept), suggest.Command("conclave key show %s", k.GetName()), suggest.Command("conclave key cancel-destroy %s", k.GetName()))
+	return "the deletion also destroys what was kept because data may need it: " + VersionRanges(kept) +
+		"; see why with " + suggest.Command("conclave key show %s", k.GetName()) +
+		", and undo the deletion with " + suggest.Command("conclave key cancel-destroy %s", k.GetName())
 }
 
 type versionGroup struct {

@@ -316,7 +316,8 @@ func TestAChangeIsWhatWasSeen(t *testing.T) {
 	v.get("change?" + with(one, []string{"confirm", "k"}).Encode()).says("What would happen") // no link changes anything
 	v.send(http.MethodPost, "change", one).says("not the key's name")
 	v.send(http.MethodPost, "change", with(one, []string{"confirm", "k", "reason", " "})).says("Give a reason")
-	v.send(http.MethodPost, "change", with(one, []string{"confirm", "k"})).says("in use 1 compromised", "Version 1 compromised", "Version 2 in use", "2 in all")
+	v.send(http.MethodPost, "change", with(one, []string{"confirm", "k"})).
+		says("in use 1 compromised", "Version 1 compromised", "Version 2 in use", "2 in all")
 	v.get("change?name=k&do=destroy&version=1").says("becomes destroy-scheduled, and is erased in")
 }
 

@@ -73,7 +73,8 @@ func TestOldVersionsAreListedOnAllPages(t *testing.T) {
 	if diff := cmp.Diff(want, v.collect("keys?old=on", keyRow)); diff != "" {
 		t.Error(diff)
 	}
-	v.get("keys?old=on&q=USE").says("17 old versions.", "administrator/ada Deactivate version 1…", "2 decrypts only unless named none since")
+	v.get("keys?old=on&q=USE").
+		says("17 old versions.", "administrator/ada Deactivate version 1…", "2 decrypts only unless named none since")
 }
 
 // column reads one column of the CSV file that was downloaded last.

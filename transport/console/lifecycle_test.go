@@ -38,7 +38,8 @@ func TestAFormSaysWhatItWillDoAndWhatItDid(t *testing.T) {
 	v.submit("name", "a b", "algorithm", "ed25519").says("each part between slashes")
 	v.submit("name", "k", "algorithm", "ed25519", "labels", "team").says("has no value")
 	v.submit("name", "k", "algorithm", "aes-256-gcm", "labels", "team = web\r\n\r\nenv=a=b", "users", "bob, kim,").
-		says("Created key k (aes-256-gcm, class standard). Version 1 is in use.", "team=web", "env=a=b", "bob label users", "kim label users")
+		says("Created key k (aes-256-gcm, class standard). Version 1 is in use.",
+			"team=web", "env=a=b", "bob label users", "kim label users")
 	for _, step := range []struct{ link, button, did string }{
 		{"Rotate to version 2…", "Rotate to version 2", "Rotated to version 2 of k."},
 		{"Suspend…", "Suspend versions 1 and 2", "Suspended versions 1 and 2 of k."},
