@@ -81,12 +81,22 @@ func FateText(v Fated) string {
 	}
 	add(f.GetWithFolder(), "it then goes with the retirement of its folder")
 	add(f.GetHeldByCaller() != "", "a call by "+actorName(f.GetHeldByCaller())+" has held its destruction")
-	protected, needed := timeOf(f.GetProtectedUntil()), timeOf(f.GetNeededUntil())
-	add(!protected.IsZero(), "its class protects it, so it can be destroyed from "+plain.Date(protected)+" at the earliest")
-	add(needed.After(protected),
-		"unless someone states that no data needs it, it can be destroyed from "+plain.Date(needed)+" at the earliest")
+	clauses = append(clauses, Protections(f)...)
 	add(f.GetKind() == FateKept, "if no data needs it, run: "+f.GetCommand())
 	return quote.Line(strings.Join(clauses, "; "))
+}
+
+// Protections says from when a protected version can be destroyed.
+func Protections(f *vaultpb.VersionFate) (clauses []string) {
+	protected, needed := timeOf(f.GetProtectedUntil()), timeOf(f.GetNeededUntil())
+	from := func(t time.Time) string { return "it can be destroyed from " + plain.Date(t) + " at the earliest" }
+	if !protected.IsZero() {
+		clauses = append(clauses, "its class protects it, so "+from(protected))
+	}
+	if needed.After(protected) {
+		clauses = append(clauses, "unless someone states that no data needs it, "+from(needed))
+	}
+	return clauses
 }
 
 func actorName(actor string) string { return string(fsm.WhoOf(fsm.Actor(actor))) }

@@ -74,7 +74,7 @@ func TestOldVersionsAreListedOnAllPages(t *testing.T) {
 		t.Error(diff)
 	}
 	v.get("keys?old=on&q=USE").
-		says("17 old versions.", "administrator/ada Deactivate version 1…", "2 decrypts only unless named none since")
+		says("17 old versions.", "administrator/ada Deactivate version 1…", "2 verifies only unless named none since")
 }
 
 // column reads one column of the CSV file that was downloaded last.

@@ -225,7 +225,7 @@ func TestAKeyCanBeSuspendedBeforeTheRaise(t *testing.T) {
 	c.Propose(fsm.ChangeKey{Name: "old", Action: fsm.ActionDeactivate, Reason: "old"})
 	v := loggedIn(t, c, c.AdminCertificate)
 	v.get("").says("serves no application", "conclave level raise 6", "!The cluster is serving")
-	v.get("key?name=old").says("deactivated", "!has not answered")
+	v.get("key?name=old").says("decrypts only", "!has not answered")
 	v.get("key?name=k").follow("Suspend…").submit("reason", "stolen").says("Suspended")
 }
 

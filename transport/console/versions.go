@@ -118,11 +118,8 @@ func (r versionRow) Dependants() []string { return advice.DependantLines(r.Use) 
 
 // Outlook says what becomes of the version, where the rest of its row does not say so already.
 func (r versionRow) Outlook() string {
-	f := r.GetFate()
-	hasDates := f.GetProtectedUntil() != nil || f.GetNeededUntil() != nil
-	saidElsewhere := f.GetKind() == advice.FateKept || advice.AwaitsOfficer(r.GetState(), r.GetDestroyAt() != nil)
-	if saidElsewhere && !hasDates {
-		return ""
+	if r.GetFate().GetKind() == advice.FateKept || advice.AwaitsOfficer(r.GetState(), r.GetDestroyAt() != nil) {
+		return strings.Join(advice.Protections(r.GetFate()), "; ")
 	}
 	return advice.FateText(r.KeyVersion)
 }
