@@ -19,7 +19,7 @@ var listedDates = map[calendar.Kind]string{
 	calendar.CA:           "Chain.NotAfter Renewal.NotAfter",
 	calendar.Deactivation: "Dates.DeactivateAt Object.DeactivateAt KeyVersion.ActivatedAt",
 	calendar.RecipientEnd: "Dates.ProcessingEndedAt",
-	calendar.Destruction:  "KeyVersion.DestroyAt Destruction.BegunAt Destruction.DoneAt",
+	calendar.Destruction:  "KeyVersion.DestroyAt Destruction.BegunAt Destruction.DoneAt SignOffRecord.WaitFrom SignOffRecord.DestroyFrom",
 	calendar.VersionLimit: "KeyVersion.CreatedAt",
 }
 
@@ -34,7 +34,8 @@ var exemptDates = map[string]string{
 		Renewal.GivenAt Restart.At SecurityKey.At SignOffRecord.At SignOffRecord.WithdrawnAt signing.At VersionUse.LastUsed
 		VersionUse.LastAsked Use.LimitSet Use.Released useLapse.Done useLedger.Since useLedger.WritesSince useLedger.PeriodsSince
 		Wallet.ReleasedAt refusedRequest.At withdrawal.Confirmed ClientMachine.First ClientMachine.Last KeptTime.Time
-		Keep.At KeyVersion.NamedAt VersionUse.LateWrite VersionUse.LastRewrap`,
+		Keep.At KeyVersion.NamedAt VersionUse.LateWrite VersionUse.LastRewrap SignOffRecord.Since Retirement.Since RetireVersions.ReplacedBefore`,
+	"it is copied into sign-offs within minutes": "RetireVersions.DestroyFrom",
 	"something begins then": `Dates.ActivateAt Object.ActivateAt KeyVersion.NotBefore Dates.PutOff Factor.LockedUntil
 		Spending.Window Use.Window Dates.IssuesAt`,
 	"it ends a procedure that a person has just begun": `JoinToken.ExpiresAt Ceremony.ExpiresAt BeginEpoch.Expires FactorShown.Until
