@@ -18,6 +18,35 @@ type Tried struct {
 	// NeedsOverride explains why the key cannot be destroyed without an override (see fsm.State.CheckNotInUse). It is set only for a caller
 	// who has the right to destroy the key.
 	NeedsOverride string
+	// NeedsUnneeded explains why the destruction needs a sign-off or fsm.ChangeKey.Unneeded (see fsm.State.CheckUnneeded). It is set for the
+	// same callers.
+	NeedsUnneeded string
+}
+
+// Change changes the state of a key, or of one of its versions.
+func (ks *Keys) Change(ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.ChangeKey) (fsm.Key, uint64, error) {
+	if cmd.Unneeded {
+		s, err := ks.plane.Current(ctx) // this node may not have applied a raise of the level yet
+		if err != nil {
+			return fsm.Key{}, 0, err
+		}
+		cmd = fitToLevel(s, cmd)
+	}
+	return ks.Order(ctx, c, id, cmd.Name, cmd)
+}
+
+// fitToLevel drops the statement that no data needs a version if the cluster's level cannot record it. That loses nothing, because such a
+// level refuses no destruction for the lack of the statement.
+func fitToLevel(s *fsm.State, cmd fsm.ChangeKey) fsm.ChangeKey {
+	cmd.Unneeded = cmd.Unneeded && s.FeatureLevel() >= fsm.HoldLevel
+	return cmd
+}
+
+// usesCanRefuse reports whether uses that the nodes have not reported yet could get a change refused. The console makes a dry run for each
+// view of a key, which should not wait for a dead node without need.
+func usesCanRefuse(s *fsm.State, cmd fsm.ChangeKey) bool {
+	k := s.KeyWhoseUsesAffect(cmd)
+	return k != nil && (!cmd.Unneeded || s.Classes().Record(k.Class).ProtectInUse != 0)
 }
 
 // Check makes a dry run of a change to a key, on a copy of the state. Any caller who may see the key can ask. If the change would be
@@ -33,15 +62,20 @@ func (ks *Keys) Check(ctx context.Context, c policy.Principal, cmd fsm.ChangeKey
 	if err != nil {
 		return Tried{}, err
 	}
+	cmd = fitToLevel(s, cmd)
 	out := Tried{Refused: policy.Authorize(s, c, fsm.ActionOf(cmd), s.Concerned(cmd)), Index: s.Applied()}
-	if out.Refused == nil && s.KeyWhoseUsesAffect(cmd) != nil {
+	if out.Refused == nil && usesCanRefuse(s, cmd) {
 		// Ignore a node that fails to report its recent uses, as the real command does.
 		_ = ks.plane.CollectUses(ctx, cmd)
 		if s, err = ks.plane.Current(ctx); err != nil {
 			return Tried{}, err
 		}
-		if why := s.CheckNotInUse(s.KeyRecord(cmd.Name), cmd.Version, ks.plane.Clock.Stamp(ctx)); why != nil {
+		k, now := s.KeyRecord(cmd.Name), ks.plane.Clock.Stamp(ctx)
+		if why := s.CheckNotInUse(k, cmd.Version, now); why != nil {
 			out.NeedsOverride = why.Error()
+		}
+		if why := s.CheckUnneeded(k, cmd.Version, now); why != nil && !cmd.Unneeded && !cmd.IfFinished && !cmd.UnlessKept {
+			out.NeedsUnneeded = why.Error()
 		}
 	}
 	if out.Refused == nil {

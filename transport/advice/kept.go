@@ -91,7 +91,7 @@ func Untrimmed(k *vaultpb.Key, below uint32) (all []string) {
 		}
 		if v.GetVersion() < below && v.GetDestroyAt() == nil && why != "" {
 			all = append(all, fmt.Sprintf("version %d is not trimmed: %s; if no data needs it, an officer can run: %s", v.GetVersion(), why,
-				suggest.Command("conclave key destroy %s --version %d", k.GetName(), v.GetVersion())))
+				suggest.Command("conclave key destroy %s --version %d --unneeded", k.GetName(), v.GetVersion())))
 		}
 	}
 	return all

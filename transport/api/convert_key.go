@@ -152,7 +152,7 @@ func changeFromPB(r *vaultpb.ChangeKeyRequest) fsm.ChangeKey {
 	return fsm.ChangeKey{
 		Name: fsm.KeyName(r.GetName()), Version: fsm.Version(r.GetVersion()), Action: actions[r.GetAction()], Reason: r.GetReason(),
 		OccurredAt: fsm.TimeOf(moment(r.GetOccurredAt())), After: duration(r.GetAfter()), RefuseSignatures: r.GetRefuseSignatures(),
-		OverrideInUse: r.GetOverrideInUse(), IfFinished: r.GetIfFinished(), UnlessKept: r.GetUnlessKept(),
+		OverrideInUse: r.GetOverrideInUse(), IfFinished: r.GetIfFinished(), UnlessKept: r.GetUnlessKept(), Unneeded: r.GetUnneeded(),
 	}
 }
 

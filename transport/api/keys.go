@@ -161,7 +161,9 @@ func (s keysServer) CheckKeyChange(ctx context.Context, r *vaultpb.ChangeKeyRequ
 	return as(ctx, func(c policy.Principal) (*vaultpb.CheckKeyChangeReply, error) {
 		tried, err := s.vault.Keys.Check(ctx, c, changeFromPB(r))
 		if tried.Refused != nil || err != nil {
-			return &vaultpb.CheckKeyChangeReply{Refused: fmt.Sprint(tried.Refused), NeedsOverride: tried.NeedsOverride, Index: tried.Index}, err
+			return &vaultpb.CheckKeyChangeReply{
+				Refused: fmt.Sprint(tried.Refused), NeedsOverride: tried.NeedsOverride, NeedsUnneeded: tried.NeedsUnneeded, Index: tried.Index,
+			}, err
 		}
 		return &vaultpb.CheckKeyChangeReply{Needs: each(tried.Needs.Rules, approvalToPB), Key: keyToPB(tried.Key), Index: tried.Index}, nil
 	})
@@ -170,7 +172,7 @@ func (s keysServer) CheckKeyChange(ctx context.Context, r *vaultpb.ChangeKeyRequ
 // ChangeKey implements vaultpb.KeysServer.
 func (s keysServer) ChangeKey(ctx context.Context, r *vaultpb.ChangeKeyRequest) (*vaultpb.KeyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.KeyReply, error) {
-		k, index, err := s.vault.Keys.Order(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(r.GetName()), changeFromPB(r))
+		k, index, err := s.vault.Keys.Change(ctx, c, fsm.RequestID(r.GetRequestId()), changeFromPB(r))
 		reply, err := s.keyReply(k, index, err)
 		if err == nil {
 			reply.SamePrivateKey = s.vault.Keys.Twins(c, k)

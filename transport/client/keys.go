@@ -114,10 +114,24 @@ func (k Keys) Deactivate(ctx context.Context, name, reason string) (Key, error) 
 }
 
 // Destroy schedules the destruction of a key that is out of use. after is the waiting period; 0 is the minimum of the key's class.
+// A call for a version during that period holds its destruction.
+//
+// It fails with kind.KeyState if stored data may need a version, for example one that decrypted in the last 30 days and is not signed off.
+// When no data needs the key, use [Keys.DestroyUnneeded].
 func (k Keys) Destroy(ctx context.Context, name, reason string, after time.Duration) (Key, error) {
-	return repliedKey(k.client.ChangeKey(ctx, &vaultpb.ChangeKeyRequest{
-		Name: name, Action: vaultpb.KeyAction_KEY_ACTION_DESTROY, Reason: reason, After: optionalDuration(after),
-	}))
+	return repliedKey(k.client.ChangeKey(ctx, destroyRequest(name, reason, after)))
+}
+
+// DestroyUnneeded is [Keys.Destroy] with your statement that no data needs the key. A call during the waiting period still holds the
+// destruction.
+func (k Keys) DestroyUnneeded(ctx context.Context, name, reason string, after time.Duration) (Key, error) {
+	req := destroyRequest(name, reason, after)
+	req.Unneeded = true
+	return repliedKey(k.client.ChangeKey(ctx, req))
+}
+
+func destroyRequest(name, reason string, after time.Duration) *vaultpb.ChangeKeyRequest {
+	return &vaultpb.ChangeKeyRequest{Name: name, Action: vaultpb.KeyAction_KEY_ACTION_DESTROY, Reason: reason, After: optionalDuration(after)}
 }
 
 // CancelDestroy returns a key to the state that it had before [Keys.Destroy], if the waiting period is not over.

@@ -93,8 +93,9 @@ const anyReason = "to be given"
 type offer struct {
 	keyChange
 	permission
-	InUse string       // why a destruction needs the override; the other fields then assume it
-	After *vaultpb.Key // nil: not known
+	InUse  string       // why a destruction needs the override; the other fields then assume it
+	Needed string       // why it needs the statement that no data needs the versions; likewise
+	After  *vaultpb.Key // nil: not known
 }
 
 func (v *visit) check(c keyChange, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest) (offer, error) {
@@ -112,6 +113,10 @@ func (v *visit) check(c keyChange, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest
 		overriding := proto.CloneOf(req)
 		overriding.OverrideInUse = true
 		reply, err = v.CheckKeyChange(v.ctx(), overriding)
+	} else if o.Needed = reply.GetNeedsUnneeded(); o.Needed != "" {
+		declaring := proto.CloneOf(req)
+		declaring.Unneeded = true
+		reply, err = v.CheckKeyChange(v.ctx(), declaring)
 	}
 	if o.Refused, o.After = reply.GetRefused(), reply.GetKey(); o.Refused != "" {
 		p, err := v.permission(c.right(), k.GetName())
@@ -320,6 +325,7 @@ func change(v *visit) error {
 		reply, err = v.RotateKey(v.ctx(), &vaultpb.RotateKeyRequest{RequestId: req.GetRequestId(), Name: req.GetName()})
 	} else {
 		req.OverrideInUse = v.get("override") == "yes"
+		req.Unneeded = v.get("unneeded") == "yes"
 		reply, err = v.ChangeKey(v.ctx(), req)
 	}
 	switch {

@@ -140,7 +140,9 @@ func (v *visit) offerChanges(view *keyView) error {
 		if c.action == vaultpb.KeyAction_KEY_ACTION_REOPEN { // only a version's row offers it, because few keys need it
 			continue
 		}
-		o, err := v.check(c, view.Key, &vaultpb.ChangeKeyRequest{Name: view.GetName(), Action: c.action, Reason: anyReason})
+		req := &vaultpb.ChangeKeyRequest{Name: view.GetName(), Action: c.action, Reason: anyReason}
+		req.Unneeded = c.action == vaultpb.KeyAction_KEY_ACTION_DESTROY // the form asks for that statement if it is needed
+		o, err := v.check(c, view.Key, req)
 		if err != nil {
 			return err
 		}

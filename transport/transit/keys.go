@@ -418,7 +418,10 @@ func (r catalog) change(ctx context.Context, k *vaultpb.Key, action vaultpb.KeyA
 }
 
 func (r catalog) order(ctx context.Context, version uint32, action vaultpb.KeyAction, reason string) (*vaultpb.Key, error) {
-	reply, err := r.keys.ChangeKey(ctx, &vaultpb.ChangeKeyRequest{RequestId: newID(), Name: r.key(), Version: version, Action: action, Reason: reason})
+	reply, err := r.keys.ChangeKey(ctx, &vaultpb.ChangeKeyRequest{
+		RequestId: newID(), Name: r.key(), Version: version, Action: action, Reason: reason,
+		Unneeded: action == vaultpb.KeyAction_KEY_ACTION_DESTROY, // the caller has said so by setting deletion_allowed
+	})
 	if action != vaultpb.KeyAction_KEY_ACTION_RESUME {
 		r.restricted = append(r.restricted, version)
 	}
@@ -435,7 +438,7 @@ func (r catalog) recorded(ctx context.Context, reply *vaultpb.KeyReply, err erro
 
 // refuseInUse asks, before the first step of a deletion, whether the key's class protects a version (0: any). Vault's API has no override.
 func (r catalog) refuseInUse(ctx context.Context, version uint32) error {
-	destroy := &vaultpb.ChangeKeyRequest{Name: r.key(), Version: version, Action: vaultpb.KeyAction_KEY_ACTION_DESTROY}
+	destroy := &vaultpb.ChangeKeyRequest{Name: r.key(), Version: version, Action: vaultpb.KeyAction_KEY_ACTION_DESTROY, Unneeded: true}
 	reply, err := r.keys.CheckKeyChange(ctx, destroy)
 	if why := reply.GetNeedsOverride(); why != "" {
 		return kind.New(kind.KeyState, why, nil)

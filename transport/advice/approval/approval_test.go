@@ -127,6 +127,8 @@ func TestHeadlines(t *testing.T) {
 		{fsm.SetRescue{Name: "hot", Plan: &fsm.RescuePlan{By: "bob", To: shop, For: day}},
 			"Let bob move the funds of wallet hot to 0x6666…6666, for 24 hours"},
 		{fsm.ChangeKey{Name: "k", Action: fsm.ActionDestroy, After: 30 * day}, "Destroy all versions of key k after 30 days"},
+		{fsm.ChangeKey{Name: "k", Action: fsm.ActionDestroy, Unneeded: true},
+			"Destroy all versions of key k, on the requester's word that no data needs it"},
 		{fsm.ChangeKey{Name: "k", Action: fsm.ActionResume, Version: 2}, "Resume version 2 of key k"},
 		{fsm.UpdateKey{Name: "k", Purpose: new("x"), SetLabels: []fsm.Label{{Name: "env", Value: "a"}, {Name: "users", Value: "eve"}}},
 			"Change the users, the label env and the purpose of key k"},

@@ -99,6 +99,8 @@ func stateChange(c fsm.ChangeKey) string {
 		}
 		if c.OverrideInUse {
 			key += ", even if it is in use"
+		} else if c.Unneeded {
+			key += ", on the requester's word that no data needs it"
 		}
 		if c.IfFinished {
 			key += ", provided that it stays finished"

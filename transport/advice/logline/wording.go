@@ -79,6 +79,8 @@ func (l *Line) describe() {
 	case fsm.ActionDestroy:
 		if l.fields.Has("override") {
 			l.summary = l.fields.Find("override").Text + " " + e.To
+		} else if l.fields.Has("unneeded") {
+			l.summary = l.fields.Find("unneeded").Text + " " + e.To
 		}
 	case "key.keep": // a person's reason does not give the cause
 		l.summary = l.fields.Find("cause").Text

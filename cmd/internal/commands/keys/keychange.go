@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -41,6 +42,14 @@ var changes = []change{
 	{"reopen", "Let deactivated versions decrypt or agree on keys again, if their class now allows it",
 		vaultpb.KeyAction_KEY_ACTION_REOPEN, true, false},
 }
+
+const destroyHelp = "Schedule the destruction of a key, or of one version. Deactivate it first. Its public key is destroyed too, so " +
+	"save that with conclave key public.\n\n" +
+	"The command refuses a version that opens stored data and was used in the last 30 days. It also refuses a KMIP object, a Tang key " +
+	"and an exported version, however long they were idle. When no data needs such a version, sign it off with conclave key sign-off. " +
+	"If that is not possible, as for a primary version, a whole key or a KMIP object, pass --unneeded.\n\n" +
+	"The version is unusable during the waiting period. If a caller asks for it, the destruction is held until you cancel it or order " +
+	"it again. A compromised version is neither refused nor held."
 
 func keyChanges(e *cli.Env) []*cobra.Command {
 	var all []*cobra.Command
@@ -153,8 +162,11 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 	case vaultpb.KeyAction_KEY_ACTION_DESTROY:
 		c.SuggestFor = []string{"delete", "remove", "rm"}
 		c.Flags().Var(cli.Period{Into: &req.After}, "after", "waiting period before destruction, for example 7d (default: the class's minimum)")
+		c.Flags().BoolVar(&req.Unneeded, "unneeded", false,
+			"state that no data needs it, in place of a sign-off; a call during the wait still holds the destruction")
 		c.Flags().BoolVar(&req.OverrideInUse, "override-in-use", false,
-			"destroy it although its class protects versions in use, and even if callers still ask for it; needs --reason")
+			"erase it on its date whatever callers do, and even if its class protects versions in use; needs --reason")
+		c.Long = destroyHelp
 	}
 	return c
 }
@@ -165,7 +177,12 @@ func checkChange(ctx context.Context, c *client.Client, req *vaultpb.ChangeKeyRe
 	case err != nil:
 		return err
 	case would.GetRefused() != "":
-		return kind.New(kind.Conflict, "the change would be refused: "+would.GetRefused(), nil)
+		text := "the change would be refused: " + would.GetRefused()
+		// A deactivation cannot be undone, so the caller must learn now of a refusal that would follow it.
+		if next := cmp.Or(would.GetNeedsOverride(), would.GetNeedsUnneeded()); !strings.Contains(text, next) {
+			text += "; after that, it would be refused again: " + next
+		}
+		return kind.New(kind.Conflict, text, nil)
 	case len(would.GetNeeds()) > 0:
 		return kind.New(kind.NeedsApproval, "the change would need approval", nil)
 	}

@@ -49,7 +49,9 @@ func keySignOff(e *cli.Env) *cobra.Command {
 		"earlier backup has expired. A later use of a version withdraws its sign-off.\n\n" +
 		"--below needs the right sign-off, or the right and approvals to destroy the key. It skips and names the " +
 		"versions that were seen to be needed, and still exits with 0.\n\n" +
-		"--version signs off one version, even if it is kept. It needs the right and approvals to destroy the key."
+		"--version signs off one version, even if it is kept. It needs the right and approvals to destroy the key.\n\n" +
+		"--withdraw keeps the versions, and holds their destructions. With --version, the version need not be signed off. It is refused " +
+		"if nothing can hold the destruction, as for a compromised version or after an override. Use conclave key cancel-destroy then."
 	c.Example = "  conclave key sign-off orders --below 3 --reason re-encrypted\n" +
 		"  conclave key sign-off orders --version 1 --reason \"the archive is deleted\"\n" +
 		"  conclave key sign-off orders --withdraw --version 1"
@@ -58,7 +60,7 @@ func keySignOff(e *cli.Env) *cobra.Command {
 	f.StringVar(&req.Reason, "reason", "", "reason to record in the log")
 	f.BoolVar(&req.DryRun, "dry-run", false, "change nothing; show the versions and their other callers")
 	f.BoolVar(&withdraw, "withdraw", false,
-		"withdraw sign-offs and hold any destruction that depends on them, or confirm that a kept version stays")
+		"keep versions: withdraw their sign-offs, and hold their destructions")
 	versionFlag(e, c, &req.Version, "sign off only this version; with --withdraw, only this version (default: all)")
 	c.MarkFlagsMutuallyExclusive("below", "withdraw")
 	c.MarkFlagsMutuallyExclusive("below", "version")
