@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -41,6 +42,7 @@ func (a Analyst) FollowUp(ctx context.Context, key *vaultpb.Key) Findings {
 		in.yours("import", "import a next version from the key's other holder: conclave help move-from-vault")
 	}
 	in.offerRefusal()
+	in.noteDestructions()
 	for _, remedy := range is.Remedies {
 		switch remedy {
 		case fsm.RemedyTrust:
@@ -75,6 +77,22 @@ func (in *inquiry) offerRefusal() {
 		in.yours("refuse", revoke("N")+"   # for N = "+strings.Join(versions, ", "))
 	case !slices.ContainsFunc(in.key.GetVersions(), (*vaultpb.KeyVersion).GetSignaturesRefused):
 		in.yours("refuse", "add --refuse-signatures to the report, or the attacker's signatures verify here with a warning")
+	}
+}
+
+// noteDestructions names each version that waits for destruction. Once such a version is reported as compromised, no call holds a
+// destruction that a person has ordered, so a refused rewrap would not save it.
+func (in *inquiry) noteDestructions() {
+	for _, v := range in.key.GetVersions() {
+		if fsm.StateNamed(v.GetState()) != fsm.StateDestroyScheduled {
+			continue
+		}
+		waits := "it waits for destruction"
+		if at := v.GetDestroyAt(); at != nil {
+			waits = "it is destroyed on " + plain.Date(at.AsTime())
+		}
+		in.yours("keep", suggest.Command("conclave key cancel-destroy %s --version %d", in.key.GetName(), v.GetVersion())+
+			"   # if data still needs it: "+waits+", and nothing can be rewrapped from it meanwhile")
 	}
 }
 

@@ -73,8 +73,8 @@ func call(kept *fsm.Keep) string {
 	return calls[kept.Cause] + when(kept.Caller != "", " by %s", kept.Caller.Name())
 }
 
-func keptLabel(e calendar.Entry) string {
-	return fmt.Sprintf("%s version %d %s", e.Name, e.Version, e.Detail)
+func evidenceLabel(e calendar.Entry) string {
+	return fmt.Sprintf("%s version %d", e.Name, e.Version) + when(e.Detail != "", " %s", e.Detail)
 }
 
 // destructions has one entry for each matching version that is scheduled for destruction.
@@ -82,11 +82,32 @@ func destructions(f Facts, matches func(*fsm.Key, *fsm.KeyVersion) bool) (all []
 	for k := range f.State.Walk(fsm.KeyWalk{Among: f.State.ShortlistStates(fsm.StateDestroyScheduled)}) {
 		for i := range k.Versions {
 			if v := &k.Versions[i]; v.State == fsm.StateDestroyScheduled && matches(k, v) {
-				all = append(all, about(k.Name)...)
+				all = append(all, calendar.Entry{Kind: calendar.Condition, Name: string(k.Name), Version: v.Version, Detail: heldBy(k, v)})
 			}
 		}
 	}
 	return all
+}
+
+// heldBy describes the call that has held a version's destruction. It returns "" if no call has.
+func heldBy(k *fsm.Key, v *fsm.KeyVersion) string {
+	if v.Held == nil {
+		return ""
+	}
+	evidence := fsm.Keep{Cause: v.Held.Cause, Caller: v.Held.Caller}
+	if v.Kept != nil && evidence.Cause == fsm.BecauseUnfinished { // the evidence for keeping the version has caused the hold
+		evidence.Cause = v.Kept.Cause
+	}
+	if v.Kept != nil && v.Kept.Cause == evidence.Cause {
+		evidence.Caller = cmp.Or(evidence.Caller, v.Kept.Caller)
+	}
+	switch {
+	case calls[evidence.Cause] == "":
+		return when(evidence.Caller != "", "called by %s", evidence.Caller.Name())
+	case evidence.Caller == "" && k.Tang != nil: // Tang has no login, and the key's name is that of the machine
+		return call(&evidence) + " by a Tang client"
+	}
+	return call(&evidence)
 }
 
 func compromised(f Facts) (all []calendar.Entry) {

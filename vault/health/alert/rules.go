@@ -397,12 +397,13 @@ var Rules = []Rule{
 	{Name: "destruction-held", Severity: Warning, Cluster: true, Needs: overseers,
 		Why:  "such a version stays unusable, and is not destroyed, until an officer cancels the destruction or orders it again",
 		Next: "conclave key list --state destroy-scheduled",
-		slow: true, find: destructionsHeld, describe: counted("destruction is", "destructions are", "held because the version may be needed")},
+		slow: true, find: destructionsHeld, label: evidenceLabel,
+		describe: counted("destruction is", "destructions are", "held because the version may be needed")},
 	{Name: "versions-kept", Severity: Warning, Cluster: true, Needs: overseers, slow: true,
 		Why: "a sign-off or a data lifetime was wrong, or a caller is; if such a version may go, run " +
 			"conclave key sign-off KEY --version N, and if it stays, cancel its held destruction or, if it has none, run " +
 			"conclave key sign-off KEY --withdraw --version N",
-		Next: "conclave help versions-kept", find: versionsKept, label: keptLabel,
+		Next: "conclave help versions-kept", find: versionsKept, label: evidenceLabel,
 		describe: counted("key version is", "key versions are", "kept because of a call, until a person decides")},
 	{Name: "restriction-unheard", Severity: Warning, Cluster: true, Needs: custodial, hold: time.Minute,
 		Why: "a restricted key may still decrypt there", Next: "conclave help classes",
