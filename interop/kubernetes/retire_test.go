@@ -13,7 +13,7 @@ func TestRetiringTheVersionOfOldSecrets(t *testing.T) {
 	c := rig.StartWithClock(t)
 	m := newMachine(t, c, "")
 	for _, command := range [][]string{
-		manualtest.Says(t, "secrets.md#kubernetes", "class create", "90d", rig.ShortProtection),
+		manualtest.Says(t, "secrets.md#kubernetes", "class create"),
 		manualtest.Says(t, "secrets.md#kubernetes", "key create"),
 		manualtest.Says(t, "secrets.md#kubernetes", "grant"),
 	} {
@@ -44,7 +44,7 @@ func TestRetiringTheVersionOfOldSecrets(t *testing.T) {
 	backup := etcd
 	c.Run(t, "conclave key rotate kubernetes/prod")
 	c.Retire(t, c.Page(t, "storage.md"), rig.OldData{
-		Kind: rig.OrdinaryKey, Key: "kubernetes/prod", Version: 1, Protected: true, Dependant: "apiserver",
+		Kind: rig.OrdinaryKey, Key: "kubernetes/prod", Version: 1, Dependant: "apiserver",
 		Read:       func() error { return read(etcd) },
 		ReadBackup: func() error { return read(backup) },
 		Reencrypt: func() {

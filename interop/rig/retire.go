@@ -18,21 +18,13 @@ const (
 	keyKinds
 )
 
-const (
-	// ShortProtection replaces the 90 days of the guides' classes. See Idle for the reason.
-	ShortProtection = "1h"
-
-	pastProtection    = 2 * time.Hour
-	pastWaitingPeriod = 7*24*time.Hour + time.Hour
-)
+const pastWaitingPeriod = 7*24*time.Hour + time.Hour
 
 // OldData is what a foreign program wrote with a key version that has since been replaced.
 type OldData struct {
 	Kind    KeyKind
 	Key     string
 	Version int
-	// Protected says that the key's class has ShortProtection already.
-	Protected bool
 	// Dependant is how the commands that schedule the destruction must name what needs the version.
 	Dependant string
 
@@ -56,7 +48,6 @@ type retirement struct {
 // and requires that each one is refused, or is announced in time to undo it. The cluster must have a clock.
 func (c *Cluster) Retire(t testing.TB, guide *Page, data OldData) {
 	r := retirement{OldData: data, t: t, c: c}
-	protect := strings.ReplaceAll(guide.Take(""), "90d", ShortProtection)
 	for kind := range keyKinds {
 		if commands := guide.Take(""); kind == data.Kind {
 			r.schedule = commands
@@ -65,9 +56,6 @@ func (c *Cluster) Retire(t testing.TB, guide *Page, data OldData) {
 	r.cancel = guide.Take("")
 
 	c.Run(t, fmt.Sprintf("export KEY=%s OLD=%d NEW=%d", data.Key, data.Version, data.Version+1))
-	if !data.Protected {
-		c.Run(t, protect)
-	}
 	r.retireAsIdle()
 	r.retireTooEarly()
 	r.retireAfterReencryption()
@@ -75,15 +63,14 @@ func (c *Cluster) Retire(t testing.TB, guide *Page, data OldData) {
 
 func (r retirement) retireAsIdle() {
 	r.t.Log("an idle version is not retired")
-	r.c.Idle(r.t, pastProtection)
-	class := r.c.Run(r.t, "conclave key show $KEY -o json | jq -j .class")
-	for _, choice := range []string{"--finished", "--idle-for " + ShortProtection + " --accept-gaps"} {
-		r.t.Log(r.c.Run(r.t, "conclave bulk retire --class "+class+" --destroy --reason idle --yes "+choice))
+	r.c.Idle(r.t, 2*time.Hour)
+	for _, choice := range []string{"--finished", "--idle-for 1h --accept-gaps"} {
+		r.t.Log(r.c.Run(r.t, "conclave bulk retire --prefix $KEY --destroy --reason idle --yes "+choice))
 		r.awaitVersion(`.state == "active"`)
 	}
-	if r.Kind == KMIPObject { // bulk retire never considers an object, so only its class protects it
+	if r.Kind == KMIPObject { // bulk retire never considers an object, so only the refusal of key destroy protects it
 		r.c.Run(r.t, "conclave key deactivate $KEY --reason idle --yes")
-		r.contains(r.c.Refuses(r.t, "conclave key destroy $KEY --reason idle"), "--override-in-use")
+		r.contains(r.c.Refuses(r.t, "conclave key destroy $KEY --reason idle"), "--unneeded")
 	}
 	r.succeeds("reading the backup", r.ReadBackup())
 }
@@ -91,16 +78,16 @@ func (r retirement) retireAsIdle() {
 func (r retirement) retireTooEarly() {
 	r.t.Log("the officer wrongly states that the data has moved")
 	r.contains(r.scheduleDestruction(), r.Dependant)
-	if r.Kind != OrdinaryKey { // no notice announces the end of a version that is signed off
+	if r.Kind == KMIPObject { // no notice announces the end of a version that is signed off
 		r.awaitAlert("destruction-coming")
 	}
 	r.fails("reading during the waiting period", r.Read())
 	r.awaitAlert("scheduled-key-used")
-	if r.Kind != KMIPObject { // an object's destruction has an override, so the alert is all that the officer gets
-		r.awaitAlert("destruction-held")
+	r.awaitAlert("destruction-held")
+	if r.Kind != KMIPObject { // these clients check the node's certificate, so they cannot pass a second waiting period: see Idle
 		r.c.Idle(r.t, pastWaitingPeriod)
-		r.awaitVersion(`.state == "destroy-scheduled" and .destroy_at == null`)
 	}
+	r.awaitVersion(`.state == "destroy-scheduled" and .destroy_at == null`)
 	r.c.Run(r.t, r.cancel)
 	r.succeeds("reading after the cancellation", r.Read())
 	for id := range strings.FieldsSeq(r.alerts(`select(.name == "scheduled-key-used") | .event.id`)) {
@@ -126,7 +113,6 @@ func (r retirement) retireAfterReencryption() {
 // scheduleDestruction returns what the officer sees.
 func (r retirement) scheduleDestruction() string {
 	r.t.Helper()
-	r.c.Idle(r.t, pastProtection)
 	commands := r.schedule
 	if strings.HasPrefix(commands, "conclave key deactivate") && r.checkVersion(`.state == "deactivated"`) == nil {
 		_, commands, _ = strings.Cut(commands, "\n") // as the guide says

@@ -15,8 +15,6 @@ classes:
     usage_log: durable
     rotate_every: 90d
     originator_period: 1y
-    # Destroying a version that was used this recently needs an override.
-    protect_in_use: 90d
     min_destroy_wait: 30d
 
   # Only for data that expires on your own servers: OLD VERSIONS ARE DESTROYED.
@@ -43,6 +41,7 @@ classes:
     rotate_every: 90d
     publish_before: 2d
     originator_period: 1y
+    # A version that has signed this recently cannot be destroyed.
     protect_in_use: 30d
     min_destroy_wait: 30d
 
