@@ -207,7 +207,7 @@ func (a Attribute) term() string {
 	return string(sum[:termSize])
 }
 
-// scheduledIndexTerm converts the index term of an object's name into the term that is used while the object is scheduled for destruction.
+// scheduledIndexTerm converts an index term of an object into the term that is used while the object is scheduled for destruction.
 // Ordinary searches do not use that term, so they do not find the object.
 func scheduledIndexTerm(term string) string {
 	return Attribute{Name: "Scheduled", Value: []byte(term)}.term()
@@ -215,22 +215,22 @@ func scheduledIndexTerm(term string) string {
 
 // objectTerms returns the terms under which the key is listed in the index of KMIP objects. It returns none for other keys.
 func (k *Key) objectTerms() (terms []string) {
-	switch {
-	case k.isLocatable():
-		terms = append(terms, everyObject)
-		if k.Object.Identifier != "" {
-			terms = append(terms, identifierTerm(k.Object.Identifier))
+	scheduled := k.Object != nil && k.PrimaryVersion().State == StateDestroyScheduled
+	if !scheduled && !k.isLocatable() {
+		return nil
+	}
+	terms = append(terms, everyObject)
+	if k.Object.Identifier != "" {
+		terms = append(terms, identifierTerm(k.Object.Identifier))
+	}
+	for _, a := range k.Object.Attributes {
+		if a.isIndexed() {
+			terms = append(terms, a.term())
 		}
-		for _, a := range k.Object.Attributes {
-			if a.isIndexed() {
-				terms = append(terms, a.term())
-			}
-		}
-	case k.Object != nil && k.PrimaryVersion().State == StateDestroyScheduled:
-		for _, a := range k.Object.Attributes {
-			if a.Name == AttributeName {
-				terms = append(terms, scheduledIndexTerm(a.term()))
-			}
+	}
+	if scheduled {
+		for i, term := range terms {
+			terms[i] = scheduledIndexTerm(term)
 		}
 	}
 	return terms
@@ -296,8 +296,8 @@ func (s *State) Objects(folder Scope, f ObjectFilter, now Time) (found []*Key) {
 	return s.objectsWith(f.term(), folder, f, now)
 }
 
-// ScheduledObjects is like Objects, but finds the objects that are scheduled for destruction. The filter must include a name. The filter's
-// State is ignored, because every such object had to be deactivated before its destruction could be scheduled.
+// ScheduledObjects is like Objects, but finds the objects that are scheduled for destruction. The filter's State is ignored,
+// because every such object had to be deactivated before its destruction could be scheduled.
 func (s *State) ScheduledObjects(folder Scope, f ObjectFilter, now Time) []*Key {
 	f.State = StateUnknown
 	return s.objectsWith(scheduledIndexTerm(f.term()), folder, f, now)

@@ -18,7 +18,7 @@ func TestAHiddenObjectIsNotBlamedOnAClient(t *testing.T) {
 	must(t, err)
 	key := reply.GetKey()
 	w.c.Propose(fsm.DestroyObject{Name: fsm.KeyName(key.GetName()), Hide: true, Reason: "a stray"})
-	w.change(key.GetName(), 0, vaultpb.KeyAction_KEY_ACTION_DEACTIVATE, destroys)
+	w.c.ScheduleDestruction(fsm.KeyName(key.GetName()), 0)
 	_, err = w.admin.FetchObject(t.Context(), &vaultpb.ObjectRequest{Key: key.GetName()})
 	for _, want := range []string{"an officer has hidden", "key cancel-destroy", "kmip restore"} {
 		if !strings.Contains(fmt.Sprint(err), want) {

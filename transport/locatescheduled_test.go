@@ -23,7 +23,7 @@ func TestALocateThatMissesAScheduledObjectRaisesTheAlert(t *testing.T) {
 	}
 	photos := create("photos")
 	for _, key := range []string{photos, create("replaced")} {
-		w.change(key, 0, vaultpb.KeyAction_KEY_ACTION_DEACTIVATE, destroys)
+		w.c.ScheduleDestruction(fsm.KeyName(key), 0)
 	}
 	create("replaced")
 	for _, call := range []struct {

@@ -69,6 +69,9 @@ func (ks *Keys) Export(ctx context.Context, c policy.Principal, id fsm.RequestID
 	call := usage.CallOf(ctx)
 	q.Door, q.Address, q.CallID = call.Door, call.Address, call.RequestID
 	out, err := ks.exportAnywhere(ctx, q)
+	if guard.Forbids(err) { // another node's guard may have refused it, and only this node reports the call
+		policy.NoteKey(ctx, e.Name, e.Version)
+	}
 	if err == nil && out.Node != ks.plane.Node {
 		err = ks.guard.Passes(ctx, guard.Request{Caller: c, Op: fsm.OpExport, Name: e.Name, Version: out.Version})
 	}

@@ -1,6 +1,7 @@
 package vault_test
 
 import (
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -53,6 +54,46 @@ func TestAProtectedDestructionWaitsForEveryNodesReport(t *testing.T) {
 		}
 		if alert.Describe("destruction-held", alert.Facts{State: leader.Replica.State()}) == "" {
 			t.Error("no alert says that an officer must decide")
+		}
+	})
+}
+
+// A dead node may know of a caller, but no caller can hold the destruction of a compromised version. The test runs in virtual time.
+func TestOnlyACompromisedVersionIsDestroyedWhileANodeIsDead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var skipped atomic.Int64
+		start, now := time.Now(), func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }
+		c := vaulttest.FoundWith(t, func(cfg *vault.Config) {
+			cfg.Now, cfg.Elapsed = now, func() time.Duration { return now().Sub(start) }
+		}, "n1", "n2", "n3")
+		c.Genesis()
+		c.Unseal()
+		leader := c.Node("n1")
+		for name, ends := range map[fsm.KeyName]fsm.Action{"ordinary": fsm.ActionDeactivate, "stolen": fsm.ActionCompromise} {
+			c.CreateKey(name, "aes-256-gcm")
+			c.Propose(fsm.ChangeKey{Name: name, Action: ends, Reason: "a test"})
+			c.Propose(fsm.ChangeKey{Name: name, Action: fsm.ActionDestroy})
+		}
+		state := func(name fsm.KeyName) fsm.KeyState {
+			k, _ := leader.Replica.State().Key(name)
+			return k.PrimaryVersion().State
+		}
+		leader.Misuse.Observe(misuse.Call{Caller: c.Admin, Action: fsm.OpDecrypt, Key: "stolen", Err: guard.ErrKeyState})
+		c.Down("n3")
+		skipped.Store(int64(7*24*time.Hour + 2*time.Hour))
+		time.Sleep(time.Minute)
+		if state("ordinary") != fsm.StateDestroyScheduled || state("stolen") < fsm.StateDestroying {
+			t.Fatalf("while n3 is dead, the ordinary key is %s, and the stolen one %s", state("ordinary"), state("stolen"))
+		}
+		stuck := alert.Alert{Name: "steps-stuck"}
+		what := alert.Describe(stuck.Name, alert.Facts{State: leader.Replica.State(), Now: fsm.TimeOf(now())})
+		if why := stuck.Rule().Why; what == "" || !strings.Contains(why, "a destruction waits for every node") {
+			t.Errorf("the alert says %q, because %q", what, why)
+		}
+		c.Up("n3")
+		time.Sleep(2 * time.Minute)
+		if !state("ordinary").Destroyed() {
+			t.Errorf("after n3 is back, the ordinary key is %s", state("ordinary"))
 		}
 	})
 }

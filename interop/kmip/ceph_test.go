@@ -89,7 +89,7 @@ func reuseTheName(t *testing.T, s *rig.Shell, gateway *ceph.Gateway, key string)
 // scheduleDestruction checks that a read raises the alert, although Ceph gets no further than Locate.
 func scheduleDestruction(t *testing.T, s *rig.Shell, gateway *ceph.Gateway, key string) {
 	s.Run(t, "conclave key deactivate "+key+" --reason drill --yes")
-	s.Run(t, "conclave key destroy "+key+" --reason drill")
+	s.Run(t, "conclave key destroy "+key+" --unneeded --reason drill")
 	if answer := gateway.S3(t, "GET", "/cards/one", ""); strings.HasPrefix(answer, "200") {
 		t.Errorf("the object can be read while its key awaits destruction: %s", answer)
 	}

@@ -96,7 +96,8 @@ func (f fixture) grant(g *vaultpb.Grant) {
 }
 
 func (f fixture) change(name string, action vaultpb.KeyAction) {
-	must(f.admin.ChangeKey(f.Context(), &vaultpb.ChangeKeyRequest{Name: name, Action: action, Reason: "a test"}))
+	unneeded := action == vaultpb.KeyAction_KEY_ACTION_DESTROY
+	must(f.admin.ChangeKey(f.Context(), &vaultpb.ChangeKeyRequest{Name: name, Action: action, Reason: "a test", Unneeded: unneeded}))
 }
 
 func (f fixture) rotate(name string) {

@@ -117,13 +117,23 @@ func TestASignOffNeedsARightAndAnOldVersion(t *testing.T) {
 }
 
 func TestAWithdrawalSaysWhatBecomesOfADestruction(t *testing.T) {
-	for ifFinished, want := range map[bool]string{true: "because someone has kept it", false: "It will still be destroyed"} {
-		c := transporttest.Start(t, "n1")
+	for _, test := range []struct {
+		level uint32
+		order fsm.ChangeKey
+		want  string
+	}{
+		{fsm.FeatureLevel, fsm.ChangeKey{IfFinished: true}, "because someone has kept it"},
+		{fsm.FeatureLevel, fsm.ChangeKey{}, "because someone has kept it"},
+		{fsm.FeatureLevel, fsm.ChangeKey{OverrideInUse: true, Reason: "the law"}, "conclave key cancel-destroy k --version 1"},
+		{fsm.HoldLevel - 1, fsm.ChangeKey{}, "It will still be destroyed"},
+	} {
+		c := transporttest.Serve(t, vaulttest.StartAtLevel(t, test.level, "n1"))
 		storedKey(t, c)
 		must(c.Client(nil).SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "k", Below: 2}))
 		c.Propose(fsm.ChangeKey{Name: "k", Version: 1, Action: fsm.ActionDeactivate, Reason: "old"})
-		c.Propose(fsm.ChangeKey{Name: "k", Version: 1, Action: fsm.ActionDestroy, IfFinished: ifFinished})
-		loggedIn(t, c, c.AdminCertificate).get("key?name=k").follow("Withdraw sign-off of version 1…").submit().says(want)
+		test.order.Name, test.order.Version, test.order.Action = "k", 1, fsm.ActionDestroy
+		c.Propose(test.order)
+		loggedIn(t, c, c.AdminCertificate).get("key?name=k").follow("Withdraw sign-off of version 1…").submit().says(test.want)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto"
+	"crypto/ed25519"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -28,10 +30,13 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/agent"
 	"github.com/conclave-vault/conclave/transport/api"
+	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/ethereum"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/transporttest"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
+	"github.com/conclave-vault/conclave/vault/identity/pki"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
@@ -290,4 +295,31 @@ func FuzzEveryReplyIsJSON(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestARequestToSignHoldsTheDestructionOfAWallet(t *testing.T) {
+	c, first, _ := start(t)
+	admin := c.Client(nil)
+	must(admin.Keys().Suspend(t.Context(), "hot", "closed"))
+	_, err := admin.Keys().Destroy(t.Context(), "hot", "closed", 0)
+	asked := &vaultpb.GetRequestRequest{Id: kind.Metadata(err)[kind.MetaRequest]}
+	for _, identity := range c.Custodians[:2] {
+		certificate := must(pki.Custodian(c.ID, string(identity.Name()), custodianKey{identity}))
+		custodian := c.Client(func(cfg *client.Config) { cfg.Certificate = certificate })
+		must(custodian.Decide(t.Context(), must(custodian.GetRequest(t.Context(), asked)).GetRequest(), true, ""))
+	}
+	must(admin.Keys().Destroy(t.Context(), "hot", "closed", 0))
+	c.WantDated("hot", 0)
+	expect(t, asker(t, admin)("", call("eth_signTransaction", payment(first, 0, 1))), `"error"`)
+	c.WantHeld("hot", 0, c.Admin.ID.Name())
+}
+
+type custodianKey struct{ *ceremony.Identity }
+
+func (k custodianKey) Public() crypto.PublicKey {
+	return ed25519.PublicKey(k.Identity.Public().SigningKey)
+}
+
+func (k custodianKey) Sign(_ io.Reader, message []byte, _ crypto.SignerOpts) ([]byte, error) {
+	return k.Identity.Sign(message), nil
 }

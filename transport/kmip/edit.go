@@ -2,10 +2,12 @@ package kmip
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/kmip/ttlv"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -19,6 +21,9 @@ func (b *batch) onlyIfNamed(name string) bool {
 // getAttributes leaves out what the object does not have (§4.12).
 func (b *batch) getAttributes(ctx context.Context, payload ttlv.Item) ([]ttlv.Item, error) {
 	k, err := b.describe(ctx, payload)
+	if errors.Is(err, errNoObject) || fsm.StateNamed(k.GetState()) == fsm.StateDestroyScheduled {
+		b.reportIfScheduled(ctx, payload)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -42,6 +47,14 @@ func (b *batch) getAttributes(ctx context.Context, payload ttlv.Item) ([]ttlv.It
 		fields = append(fields, a.item())
 	}
 	return fields, nil
+}
+
+// reportIfScheduled has a request count as a call for its object, if that awaits destruction. Some databases read the state first, and
+// fetch only an active key. A search for the identifier misses such an object, and the vault reports that.
+func (b *batch) reportIfScheduled(ctx context.Context, payload ttlv.Item) {
+	if id, err := b.target(payload); err == nil {
+		_, _ = b.objects.LocateObjects(ctx, &vaultpb.LocateObjectsRequest{Id: id}) // the client gets the answer to its own request
+	}
 }
 
 func (b *batch) getAttributeList(ctx context.Context, payload ttlv.Item) ([]ttlv.Item, error) {

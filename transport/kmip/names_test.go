@@ -42,8 +42,7 @@ func TestAnOfficerRemovesADuplicate(t *testing.T) {
 	}
 	c.ok(officer.RenameObject(t.Context(), &vaultpb.RenameObjectRequest{Key: renamed, NewName: "stray"}))
 	c.ok(officer.DestroyObject(t.Context(), &vaultpb.ChangeObjectRequest{Key: hidden, Hide: true}))
-	c.change("kmip/db/"+destroyed, vaultpb.KeyAction_KEY_ACTION_DEACTIVATE)
-	c.change("kmip/db/"+destroyed, vaultpb.KeyAction_KEY_ACTION_DESTROY)
+	c.ScheduleDestruction(fsm.KeyName("kmip/db/"+destroyed), 0)
 	equal(t, db.locate(name("k")), []string{id})
 	equal(t, db.locate(name("stray")), []string{renamed})
 	db.fails(ttlv.ItemNotFound, ttlv.OpGet, uid(hidden))

@@ -338,3 +338,18 @@ func TestMistakesAreExplained(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestAnAPIServerThatDecryptsHoldsADestruction(t *testing.T) {
+	w := start(t)
+	p := w.plugin("")
+	stored := w.encrypt(p)
+	w.rotate()
+	w.keyID(p) // the plugin moves to the new version
+	w.ScheduleDestruction("k", 1)
+	w.decrypts(p, w.encrypt(p))
+	w.WantDated("k", 1)
+	if _, err := p.Decrypt(w.call(), stored); kind.Of(err) != kind.KeyState {
+		t.Errorf("a version that waits for destruction: %v", err)
+	}
+	w.WantHeld("k", 1, w.Admin.ID.Name())
+}

@@ -120,6 +120,29 @@ func offered(k *vaultpb.Key) (all []*vaultpb.KeyVersion) {
 	return all
 }
 
+// reportIfScheduled tells the cluster that a program has sought a version by its label, if that version awaits destruction. The program
+// finds no key, so it never gets as far as the refused signature that would hold the destruction.
+func (c *catalog) reportIfScheduled(ctx context.Context, template []condition) {
+	at := slices.IndexFunc(template, func(wanted condition) bool { return wanted.attribute == ckaLabel })
+	if at < 0 || c.cfg.DryRun {
+		return
+	}
+	label := string(template[at].value)
+	name, _, _ := strings.Cut(label, "@")
+	if fsm.ValidKeyName(name) != nil || (len(c.cfg.Keys) > 0 && !slices.Contains(c.cfg.Keys, name)) {
+		return
+	}
+	reply, _ := c.cfg.Client.GetKey(ctx, &vaultpb.GetKeyRequest{Name: name}) // the program gets the answer to its search in any case
+	k := reply.GetKey()
+	for _, v := range k.GetVersions() {
+		scheduled := fsm.StateNamed(v.GetState()) == fsm.StateDestroyScheduled
+		if scheduled && labelOf(name, v.GetVersion()) == label && slices.Contains(algorithms, k.GetAlgorithm()) {
+			// The cluster refuses this. The program neither chooses the data nor sees the reply.
+			_, _ = c.cfg.Client.Sign(ctx, &vaultpb.SignRequest{Name: name, Version: v.GetVersion(), Data: []byte("a program seeks this key")})
+		}
+	}
+}
+
 // aboutOneKey reports whether the other keys can be offered in spite of err.
 func aboutOneKey(err error) bool {
 	return slices.Contains([]kind.Kind{kind.NotFound, kind.Denied, kind.KeyState, kind.InvalidArgument}, kind.Of(err))

@@ -185,6 +185,7 @@ func (a *application) findInit(ctx context.Context, in *decoder, _ *encoder) err
 	}
 	if name := nameIn(template); name != "" && len(found) == 0 {
 		a.log.Warn("no such private key; labels are NAME@VERSION, of versions that are active or suspended and that the credential may see", "sought", name)
+		a.token.catalog.reportIfScheduled(ctx, template)
 	}
 	s.searching, s.found = true, found
 	return nil

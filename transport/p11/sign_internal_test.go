@@ -19,6 +19,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -320,4 +321,32 @@ func TestALostAnswerNeedsAnotherApproval(t *testing.T) {
 	decide(t, olga, first, true)
 	decide(t, olga, requested(t, w, 2), true)
 	w.verifiesECDSA("k", 1, crypto.SHA256, p.receive(ckrOK)[0].([]byte))
+}
+
+func TestAProgramHoldsTheDestructionOfTheKeyThatItAsksFor(t *testing.T) {
+	w := start(t, func(cfg *Config) { cfg.Keys = []string{"found", "sought"} })
+	for _, name := range []string{"found", "sought", "unoffered"} {
+		w.create(name, "ecdsa-p256", "")
+	}
+	p := w.open()
+	handle := p.one(ckoPrivateKey, "found@1")
+	for _, name := range []fsm.KeyName{"found", "sought", "unoffered"} {
+		w.ScheduleDestruction(name, 0)
+	}
+	seek := func(label string) {
+		t.Helper()
+		if found := p.find(class(ckoPrivateKey), has(ckaLabel, []byte(label))); len(found) != 0 {
+			t.Errorf("%s is on the token", label)
+		}
+	}
+	p.labels(ckoPrivateKey)
+	seek("sought@2")
+	seek("unoffered@1")
+	w.WantDated("sought", 0)
+	w.WantDated("unoffered", 0)
+
+	p.sign(ckrKeyFunctionNotPermitted, ecdsaSHA256, handle, message)
+	w.WantHeld("found", 0, "build")
+	seek("sought@1")
+	w.WantHeld("sought", 0, "build")
 }

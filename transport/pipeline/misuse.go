@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/health/misuse"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -41,11 +42,17 @@ func (d *door) observeMisuse(c *call, r *request, err error) {
 	}
 	if noted != nil && (seen.Key == "" || seen.Key == noted.Name) {
 		seen.Key, seen.Versions, seen.Searched = noted.Name, noted.Versions, noted.Searched
-		if noted.Refusal != nil {
-			seen.Action = noted.Use
-			seen.Implied = true
-			seen.Err = noted.Refusal
+	} else if noted != nil && guard.Forbids(err) { // a second key stood in the way, such as the one that signs a Tang advertisement
+		second := seen
+		second.Key, second.Versions = noted.Name, noted.Versions
+		d.misuse.Observe(second)
+	}
+	if refused := c.asked.RefusedUse(); refused != nil {
+		for ; refused != nil; refused = refused.Earlier {
+			seen.Key, seen.Versions, seen.Action, seen.Implied, seen.Err = refused.Name, []fsm.Version{0}, refused.Use, true, refused.Refusal
+			d.misuse.Observe(seen)
 		}
+		return
 	}
 	switch m := r.message.(type) {
 	case *vaultpb.RevokeCertificateRequest:

@@ -241,3 +241,29 @@ func TestAMachineMovesToAnotherNetwork(t *testing.T) {
 	f.unlock("db1", exchange, crypto.SHA256, http.StatusOK)
 	f.advertisement("db1/adv")
 }
+
+func TestAMachineHoldsTheDestructionOfWhatItAsksFor(t *testing.T) {
+	const destroy = vaultpb.KeyAction_KEY_ACTION_DESTROY
+	f := start(t)
+	oldSigner, old := f.advertisement("db1/adv")
+	for _, name := range []string{"tang/db1", "tang/db1/advertisement"} {
+		must(f.admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: name}))
+		f.change(name, 1, vaultpb.KeyAction_KEY_ACTION_DEACTIVATE)
+	}
+	_, err := f.admin.ChangeKey(t.Context(), &vaultpb.ChangeKeyRequest{Name: "tang/db1", Version: 1, Action: destroy})
+	if err == nil || !strings.Contains(err.Error(), "conclave key sign-off tang/db1 --version 1") {
+		t.Errorf("a version that no machine has ever asked for: %v", err)
+	}
+	must(f.admin.SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "tang/db1", Version: 1}))
+	f.change("tang/db1", 1, destroy)
+	f.cluster.ScheduleDestruction("tang/db1/advertisement", 1)
+	_, next := f.advertisement("db1/adv")
+	f.unlock("db1", next, crypto.SHA256, 200)
+	f.cluster.WantDated("tang/db1", 1)
+	f.cluster.WantDated("tang/db1/advertisement", 1)
+
+	f.unlock("db1", old, crypto.SHA256, 403)
+	f.cluster.WantHeld("tang/db1", 1, "")
+	f.call("GET", "db1/adv/"+thumbprint(oldSigner, crypto.SHA256), "", 403)
+	f.cluster.WantHeld("tang/db1/advertisement", 1, "")
+}

@@ -106,8 +106,7 @@ func TestATrimLeavesKeptAndHeldVersions(t *testing.T) {
 func TestADatabaseThatAsksForItsScheduledKeyRaisesTheAlert(t *testing.T) {
 	t.Parallel()
 	w, only := startKV(t)
-	w.change(only, vaultpb.KeyAction_KEY_ACTION_DEACTIVATE)
-	w.change(only, vaultpb.KeyAction_KEY_ACTION_DESTROY)
+	w.ScheduleDestruction(fsm.KeyName(only.GetName()), 0)
 	w.expect(200, `"options":{"version":"2"}`, "db", "GET", "sys/mounts/kmip/db/tune", "") // or the plug-in never asks
 	w.expect(404, "no object named 1", "db", "GET", "kmip/db/data/1", "")
 	w.AwaitMisuse(fsm.DestructionTried, "db")

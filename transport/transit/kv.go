@@ -69,7 +69,7 @@ func (r kv) read(ctx context.Context) (any, error) {
 	v, err := folder.Latest(r.name)
 	if is(err, kind.NotFound) {
 		for _, k := range folder.Scheduled(r.name) {
-			// The fetch is refused, which tells the officers that the database still needs this key.
+			// The fetch is refused, which holds the destruction. Without the latest version, the database would never ask for the others.
 			fetched, _ := r.objects.FetchObject(ctx, &vaultpb.ObjectRequest{Key: k.GetName()})
 			clear(fetched.GetSecret())
 		}

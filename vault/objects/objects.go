@@ -298,9 +298,7 @@ func (o *Store) Locate(ctx context.Context, c policy.Principal, f fsm.ObjectFilt
 	if err != nil {
 		return Located{}, err
 	}
-	if len(found) == 0 {
-		o.reportScheduled(ctx, s, c, f)
-	}
+	o.reportScheduled(ctx, s, c, f, len(found) > 0)
 	page := found[min(offset, len(found)):]
 	if limit > 0 {
 		page = page[:min(limit, len(page))]

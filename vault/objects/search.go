@@ -12,7 +12,7 @@ import (
 // search returns the objects that a caller may see, by the rank of their folders and then newest first. A search for a name or
 // an identifier ends at the first rank that has it, because a database that finds two objects may use either, or neither.
 func search(s *fsm.State, c policy.Principal, f fsm.ObjectFilter, now fsm.Time) ([]*fsm.Key, error) {
-	named := f.ID != "" || slices.ContainsFunc(f.Attributes, func(a fsm.Attribute) bool { return a.Name == fsm.AttributeName })
+	named := isNamed(f)
 	var found []*fsm.Key
 	seen := map[fsm.KeyName]bool{} // folders may be nested
 	refusal := policy.ErrNotUser
@@ -42,6 +42,11 @@ func search(s *fsm.State, c policy.Principal, f fsm.ObjectFilter, now fsm.Time) 
 		return nil, fmt.Errorf("you have no folder of KMIP objects (conclave kmip client): %w", refusal)
 	}
 	return found, nil
+}
+
+// isNamed reports whether a filter seeks one object, by its name or its identifier.
+func isNamed(f fsm.ObjectFilter) bool {
+	return f.ID != "" || slices.ContainsFunc(f.Attributes, func(a fsm.Attribute) bool { return a.Name == fsm.AttributeName })
 }
 
 func newestFirst(a, b *fsm.Key) int {

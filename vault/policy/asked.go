@@ -13,6 +13,7 @@ import (
 type Asked struct {
 	deed, read atomic.Pointer[fsm.Deed]
 	key        atomic.Pointer[NotedKey]
+	refused    atomic.Pointer[RefusedUse]
 }
 
 // NotedKey is a key that a call has reached, and the versions that it was refused or warned about. Version 0 is the primary one.
@@ -20,11 +21,18 @@ type NotedKey struct {
 	Name     fsm.KeyName
 	Versions []fsm.Version
 	Searched bool // the caller named none of them: see NoteSearch
+}
 
-	// Use and Refusal are set by NoteRefusedUse.
+// RefusedUse is a use of a key that a call stands for: see NoteRefusedUse.
+type RefusedUse struct {
+	Name    fsm.KeyName
 	Use     fsm.Action
 	Refusal error
+	Earlier *RefusedUse // of the same call, or nil
 }
+
+// RefusedUse returns the latest use that NoteRefusedUse has noted, or nil.
+func (a *Asked) RefusedUse() *RefusedUse { return a.refused.Load() }
 
 // Key is nil unless NoteKey was called.
 func (a *Asked) Key() *NotedKey { return a.key.Load() }
@@ -42,10 +50,10 @@ func NoteKey(ctx context.Context, name fsm.KeyName, versions ...fsm.Version) {
 	a.key.Store(&NotedKey{Name: name, Versions: versions})
 }
 
-// NoteRefusedUse says that a call stands for a refused use of a key, although the call itself succeeds.
+// NoteRefusedUse says that a call stands for a refused use of a key, although the call itself succeeds. A call can stand for several.
 func NoteRefusedUse(ctx context.Context, name fsm.KeyName, use fsm.Action, refusal error) {
 	if a, ok := ctx.Value(AskedKey{}).(*Asked); ok {
-		a.key.Store(&NotedKey{Name: name, Versions: []fsm.Version{0}, Use: use, Refusal: refusal})
+		a.refused.Store(&RefusedUse{Name: name, Use: use, Refusal: refusal, Earlier: a.refused.Load()})
 	}
 }
 

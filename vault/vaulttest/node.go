@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/identity/pki"
+	"github.com/conclave-vault/conclave/vault/policy"
 	"github.com/conclave-vault/conclave/vault/replica"
 )
 
@@ -250,7 +251,8 @@ func (p port) Call(ctx context.Context, to fsm.NodeID, kind string, payload []by
 	if err := p.reaches(other); err != nil {
 		return nil, err
 	}
-	return other.Control.HandlePeer(ctx, p.n.ID, kind, payload)
+	// As on a network, what the other node notes about a call does not reach the caller's node.
+	return other.Control.HandlePeer(context.WithValue(ctx, policy.AskedKey{}, nil), p.n.ID, kind, payload)
 }
 
 func (p port) Throttle(context.Context, int) (func(), error) { return func() {}, nil }

@@ -263,7 +263,7 @@ for key in signed-off withdrawn used retired; do conclave key sign-off life/$key
 conclave key sign-off life/withdrawn --withdraw --reason 'for the corpus' >/dev/null
 conclave bulk retire --prefix life/retired --finished --destroy --reason 'for the corpus' --yes >/dev/null
 conclave key deactivate life/spared --version 1 --reason 'for the corpus' >/dev/null
-conclave key destroy life/spared --version 1 >/dev/null
+conclave key destroy life/spared --version 1 --unneeded >/dev/null
 conclave key cancel-destroy life/spared --version 1 --reason 'for the corpus' >/dev/null
 conclave decrypt life/used used.ciphertext >/dev/null
 conclave encrypt life/written $made/message --version 1 >/dev/null

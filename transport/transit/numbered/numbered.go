@@ -65,22 +65,35 @@ func (f Folder) HasKeys() bool {
 	return len(f.named(IsNumber, lasting))+len(f.named(IsNumber, scheduled)) > 0
 }
 
-// Scheduled returns the objects that Latest would find for a number, if they were not scheduled for destruction.
-func (f Folder) Scheduled(number string) []*vaultpb.Key {
-	return f.named(func(name string) bool { return name == number }, scheduled)
+// Scheduled returns the objects that Latest would find for a number if they were not scheduled for destruction, and their earlier
+// versions that are scheduled too.
+func (f Folder) Scheduled(number string) (all []*vaultpb.Key) {
+	for _, k := range f.named(func(name string) bool { return name == number }, scheduled) {
+		all = append(all, k)
+		latest, _ := f.versionOf(k) // a key whose versions cannot be counted has none that a database could ask for
+		for _, v := range f.Versions(latest) {
+			if v.Key != k && scheduled(v.Key) {
+				all = append(all, v.Key)
+			}
+		}
+	}
+	return all
 }
 
-func lasting(s fsm.KeyState) bool   { return !s.Doomed() }
-func scheduled(s fsm.KeyState) bool { return s == fsm.StateDestroyScheduled }
+// lasting reports whether clients can find an object.
+func lasting(k *vaultpb.Key) bool {
+	return k.GetObject().GetDestroyedAt() == nil && !fsm.StateNamed(k.GetState()).Doomed()
+}
 
-// named returns the objects that have a wanted name and state, and that are not hidden from clients.
-func (f Folder) named(wanted func(string) bool, state func(fsm.KeyState) bool) (found []*vaultpb.Key) {
+func scheduled(k *vaultpb.Key) bool { return fsm.StateNamed(k.GetState()) == fsm.StateDestroyScheduled }
+
+// named returns the objects that have a wanted name, and that match.
+func (f Folder) named(wanted func(string) bool, matches func(*vaultpb.Key) bool) (found []*vaultpb.Key) {
 	is := func(a *vaultpb.ObjectAttribute) bool {
 		return a.GetName() == fsm.AttributeName && wanted(string(a.GetValue()))
 	}
 	for _, k := range f.objects {
-		hidden := k.GetObject().GetDestroyedAt() != nil || !state(fsm.StateNamed(k.GetState()))
-		if !hidden && slices.ContainsFunc(k.GetObject().GetAttributes(), is) {
+		if matches(k) && slices.ContainsFunc(k.GetObject().GetAttributes(), is) {
 			found = append(found, k)
 		}
 	}
