@@ -78,6 +78,7 @@ func TestAnOfficerRunsHundredsOfKeys(t *testing.T) {
 	t.Run("screens", func(t *testing.T) { screens(t, c) })
 	t.Run("keyboard", func(t *testing.T) { byKeyboard(t, c) })
 	t.Run("phone", func(t *testing.T) {
+		c.Run(t, "conclave key sign-off payments/cards --version 1 --reason re-encrypted")
 		c.Run(t, "conclave request require destroy 1; conclave key destroy payments/cards --version 1 --reason re-encrypted || true")
 		alice := locally(t, c, "conclave console --identity "+secret(c, "alice.custodian"))
 		alice.Await("none that you may see")

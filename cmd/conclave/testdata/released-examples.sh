@@ -5,3 +5,16 @@
 # docs/operations/upgrade.md
 conclave level show
 conclave level raise
+
+# docs/guides/manage-keys.md and secrets.md
+conclave class create cards --from standard --rotate-every 90d --originator-period 1y --protect-in-use 90d --algorithm aes-256-gcm
+conclave token create --name apiserver --out apiserver.token
+conclave class create kubernetes --protect-in-use 90d --decrypt-without-quorum 24h --decrypt-without-quorum-for apiserver
+
+# docs/guides/storage.md
+KEY=stored/old
+conclave key create $KEY --algorithm aes-256-gcm
+conclave class create storage --from standard --protect-in-use 90d
+conclave key set-class $KEY storage
+conclave key deactivate $KEY --reason re-encrypted --yes
+conclave key destroy $KEY --override-in-use --reason re-encrypted

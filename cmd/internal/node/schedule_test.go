@@ -140,7 +140,9 @@ func TestDatesOfAKey(t *testing.T) {
 		_, _, err = first.vault.Keys.Create(w.ctx(), w.admin, request(), vault.NewKey{Name: "orphan", Algorithm: hsm.Ed25519})
 		w.must(err)
 		for _, action := range []fsm.Action{fsm.ActionDeactivate, fsm.ActionDestroy} {
-			_, _, err = first.vault.Keys.Order(w.ctx(), w.admin, request(), "orphan", fsm.ChangeKey{Name: "orphan", Action: action, Reason: "end of life"})
+			// Without the override, the destruction would not begin before the lost node is removed.
+			change := fsm.ChangeKey{Name: "orphan", Action: action, Reason: "end of life", OverrideInUse: action == fsm.ActionDestroy}
+			_, _, err = first.vault.Keys.Order(w.ctx(), w.admin, request(), "orphan", change)
 			w.must(err)
 		}
 		w.kill("n3")
