@@ -6,10 +6,10 @@
 conclave level show
 conclave level raise
 
-# docs/guides/manage-keys.md and secrets.md
+# docs/guides/manage-keys.md
 conclave class create cards --from standard --rotate-every 90d --originator-period 1y --protect-in-use 90d --algorithm aes-256-gcm
-conclave token create --name apiserver --out apiserver.token
-conclave class create kubernetes --protect-in-use 90d --decrypt-without-quorum 24h --decrypt-without-quorum-for apiserver
+conclave class update cards --min-destroy-wait 30d --dry-run
+conclave key create pan --algorithm aes-256-gcm --class cards --description "card numbers"
 
 # docs/guides/storage.md
 KEY=stored/old
