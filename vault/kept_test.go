@@ -32,8 +32,12 @@ type aging struct {
 }
 
 func withAging(t *testing.T, class fsm.Class, algorithm hsm.Algorithm, test func(*aging)) {
+	withAgingAtLevel(t, fsm.FeatureLevel, class, algorithm, test)
+}
+
+func withAgingAtLevel(t *testing.T, level uint32, class fsm.Class, algorithm hsm.Algorithm, test func(*aging)) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &aging{Cluster: vaulttest.Start(t, "n1", "n2"), t: t}
+		a := &aging{Cluster: vaulttest.StartAtLevel(t, level, "n1", "n2"), t: t}
 		class.Name = "aging"
 		class.Lease = fsm.LeaseLeased
 		class.UsageLog = fsm.UsageBuffered
@@ -232,8 +236,8 @@ func TestTheCalendarHasTheDatesOfAVersionsFate(t *testing.T) {
 }
 
 // withWaitingVersion has a class schedule the destruction of version 1, which only a sign-off has finished.
-func withWaitingVersion(t *testing.T, test func(*aging)) {
-	withAging(t, fsm.Class{ProtectInUse: time.Hour, AutoDestroy: time.Hour}, hsm.AES256GCM, func(a *aging) {
+func withWaitingVersion(t *testing.T, level uint32, test func(*aging)) {
+	withAgingAtLevel(t, level, fsm.Class{ProtectInUse: time.Hour, AutoDestroy: time.Hour}, hsm.AES256GCM, func(a *aging) {
 		a.signOff()
 		time.Sleep(time.Hour + time.Minute)
 		if v := a.first(); v.DestroyAt.IsZero() {
@@ -244,7 +248,7 @@ func withWaitingVersion(t *testing.T, test func(*aging)) {
 }
 
 func TestASearchThatHoldsADestructionKeepsTheVersion(t *testing.T) {
-	withWaitingVersion(t, func(a *aging) {
+	withWaitingVersion(t, fsm.FeatureLevel, func(a *aging) {
 		a.Node("n2").Misuse.Observe(misuse.Call{Caller: a.app, Action: fsm.OpDecrypt, Key: "k", Versions: []fsm.Version{1}, Searched: true})
 		out := a.signOff() // the leader collects the report first
 		if len(out.Versions) != 0 || len(out.Skipped) != 1 || out.Skipped[0].Cause != fsm.BecauseAsked || out.Stopped {
@@ -257,7 +261,7 @@ func TestASearchThatHoldsADestructionKeepsTheVersion(t *testing.T) {
 }
 
 func TestARangeStopsBeforeAVersionThatIsHeldAndNotKept(t *testing.T) {
-	withWaitingVersion(t, func(a *aging) {
+	withWaitingVersion(t, fsm.KeptLevel, func(a *aging) {
 		search := fsm.UsedVersion{Key: a.state().KeyRecord("k").ID, Version: 1, Searched: true} // as release 0.7 reports it
 		a.must(a.Node("n2").Control.Tell(a.t.Context(), fsm.RecordUse{Node: "n2", Versions: []fsm.UsedVersion{search}}))
 		if out := a.signOff(); len(out.Versions) != 0 || !out.Stopped || out.Skipped[0].Version != 1 {
@@ -270,6 +274,16 @@ func TestARangeStopsBeforeAVersionThatIsHeldAndNotKept(t *testing.T) {
 		_, err = a.Node("n1").Dependants.SignOff(a.t.Context(), a.Admin, vaulttest.Request(), fsm.SignOff{Name: "k", Version: 1}, false)
 		if err != nil || a.first().Held != nil {
 			a.t.Errorf("a sign-off by name: %v; the hold is %+v", err, a.first().Held)
+		}
+	})
+}
+
+func TestARangeSkipsAVersionThatIsHeldAndNotKept(t *testing.T) {
+	withWaitingVersion(t, fsm.HoldLevel, func(a *aging) {
+		late := fsm.UsedVersion{Key: a.state().KeyRecord("k").ID, Version: 1, Searched: true}
+		a.must(a.Node("n2").Control.Tell(a.t.Context(), fsm.RecordUse{Node: "n2", Versions: []fsm.UsedVersion{late}}))
+		if out := a.signOff(); len(out.Versions) != 0 || out.Stopped || len(out.Skipped) != 1 || a.first().Held == nil {
+			a.t.Errorf("the range: %+v; the hold is %+v", out, a.first().Held)
 		}
 	})
 }

@@ -21,7 +21,7 @@ var keepTexts = map[fsm.FateCause]string{
 	fsm.BecauseAsked:      "a caller with the right asked for it",
 	fsm.BecauseRead:       "it was read after its data lifetime",
 	fsm.BecauseWritten:    "it had a write after its replacement, and no rewrap since",
-	fsm.BecauseUnfinished: "its destruction is held for an officer", // only a range that stops has this cause
+	fsm.BecauseUnfinished: "its destruction is held for an officer", // only a range has this cause
 }
 
 // KeepCause explains why a version is kept, or why a sign-off by range skips it.
