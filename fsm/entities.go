@@ -75,6 +75,8 @@ type Cluster struct {
 
 	// Retirements are the retirements of folders, and their cancellations, that have not reached every key yet. The oldest comes first.
 	Retirements []Retirement `cbor:"71,keyasint,omitempty" level:"7"`
+	// EndedRetirements are the latest that have ended, so that any node can report their results. Apply decides nothing by them.
+	EndedRetirements []Retirement `cbor:"72,keyasint,omitempty" level:"7"`
 }
 
 // FormerNode is a node that was removed.

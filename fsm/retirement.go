@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 )
@@ -10,7 +11,7 @@ import (
 // This file has the commands that retire the old versions of a folder with one decision, and that cancel this.
 //
 // RetireVersions only records the decision, because a folder can have any number of keys. The leader then applies it to a few keys in each
-// entry (retirementsteps.go), and the record goes when the last key is reached. retirementchoice.go decides which versions it covers. Each
+// entry (retirementsteps.go), and the record ends when the last key is reached. retirementchoice.go decides which versions it covers. Each
 // of those gets a sign-off that carries the dates, so the schedule stays a function of a key and its class, and whatever withdraws a
 // sign-off also ends the retirement of that version.
 
@@ -23,7 +24,7 @@ const (
 )
 
 const (
-	// maxRetirements limits the retirements in progress, and separately their cancellations. Each takes seconds or minutes.
+	// maxRetirements limits the retirements in progress, their cancellations, and the ended ones. Each takes seconds or minutes.
 	maxRetirements = 32
 	// maxRetiredAlgorithms is more than there are algorithms.
 	maxRetiredAlgorithms = 64
@@ -53,7 +54,7 @@ type RetireVersions struct {
 	Caller     CallerFacts `cbor:"6,keyasint,omitzero"`
 }
 
-// Retirement is a RetireVersions or a CancelRetirement that has not reached every key yet.
+// Retirement is the progress of a RetireVersions or a CancelRetirement through the keys of its folder.
 type Retirement struct {
 	Index   uint64         `cbor:"1,keyasint,omitempty"` // of the command's entry
 	Order   RetireVersions `cbor:"2,keyasint,omitzero"`  // a cancellation has only Folder, Reason and Caller
@@ -66,7 +67,15 @@ type Retirement struct {
 	// After is the last key that was reached, and Versions counts the versions that were changed.
 	After    KeyName `cbor:"7,keyasint,omitempty"`
 	Versions uint64  `cbor:"8,keyasint,omitempty"`
+	// Outcome is RetirementDone or RetirementStopped in Cluster.EndedRetirements, and otherwise empty.
+	Outcome string `cbor:"9,keyasint,omitempty"`
 }
+
+// How a Retirement ends.
+const (
+	RetirementDone    = "done"    // it has reached every key
+	RetirementStopped = "stopped" // a cancellation or a restore has ended it early
+)
 
 // RetiresWithFolder reports whether the version's standing sign-off comes from the retirement of a folder.
 func (v *KeyVersion) RetiresWithFolder() bool { return v.SignedOff() && v.SignOff.Retirement != 0 }
@@ -83,6 +92,12 @@ func foldersOverlap(a, b KeyName) bool { return a == b || a.isBelow(b) || b.isBe
 
 func (c RetireVersions) concerns(_ *State, r *Resource) { r.Name, r.Folder = c.Folder, true }
 func (RetireVersions) dated() bool                      { return true }
+
+// terms leaves out the caller's facts. They can only narrow what the other terms cover, and the names of groups can fill a screen.
+func (c RetireVersions) terms() []Term {
+	c.Caller = CallerFacts{}
+	return appendTerms(nil, "", reflect.ValueOf(c))
+}
 
 // PlanRetirement returns the record that the command would leave if it were executed now. since is as in Retirement.
 func (s *State) PlanRetirement(c RetireVersions, by Actor, since Time) Retirement {
@@ -154,13 +169,16 @@ func (r Retirement) detail() string {
 	return fmt.Sprintf("folder=%s retirement=%d", r.Order.Folder, r.Index)
 }
 
-// end removes the record. outcome says whether it has reached every key.
+// end moves the record to the ended ones. outcome says whether it has reached every key.
 func (r Retirement) end(x *execution, outcome, reason string) {
 	rest := slices.DeleteFunc(slices.Clone(x.state.cluster.Retirements), func(other Retirement) bool { return other.Index == r.Index })
 	if len(rest) == 0 {
 		rest = nil // a snapshot does not tell an empty list from none
 	}
 	x.state.cluster.Retirements = rest
+	r.Outcome = outcome
+	ended := x.state.cluster.EndedRetirements
+	x.state.cluster.EndedRetirements = append(slices.Clone(ended[max(0, len(ended)+1-maxRetirements):]), r)
 	x.emit(Event{
 		Action: actionContinueRetirement, Subject: clusterSubject, To: outcome, Reason: reason,
 		Detail: fmt.Sprintf("%s versions=%d", r.detail(), r.Versions),
@@ -171,7 +189,7 @@ func (r Retirement) end(x *execution, outcome, reason string) {
 func (x *execution) endRetirements(folder KeyName, reason string) {
 	for _, r := range x.state.cluster.Retirements {
 		if !r.Cancels && (folder == "" || foldersOverlap(folder, r.Order.Folder)) {
-			r.end(x, "stopped", reason)
+			r.end(x, RetirementStopped, reason)
 		}
 	}
 }

@@ -80,7 +80,7 @@ func (c ContinueRetirement) apply(x *execution) error {
 		r.Versions += r.applyTo(x, name, false)
 	}
 	if r.After = c.Through; c.Through == "" {
-		r.end(x, "done", "")
+		r.end(x, RetirementDone, "")
 		return nil
 	}
 	x.state.cluster.Retirements = slices.Clone(x.state.cluster.Retirements)
