@@ -94,6 +94,8 @@ func (s Schedule) whyRetirementSkips(r Retirement, k *Key, v *KeyVersion, now Ti
 		return skip(SkippedCertificates, v.IssuedUntil)
 	case !k.mayRetire(class, v):
 		return skip(SkippedScheduled, s.DestructionDate(v))
+	case v.RetiresWithFolder() && !v.SignOff.DestroyFrom.After(r.Order.DestroyFrom): // whatever delays that date would delay this one
+		return skip(SkippedScheduled, v.SignOff.DestroyFrom)
 	}
 	// A retirement must not put off an erasure that is planned already.
 	if at := k.earliestRetirement(class, v); !at.IsZero() {
