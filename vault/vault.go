@@ -166,6 +166,7 @@ type Vault struct {
 	budgets *budgets
 	graces  *graces
 	due     *scheduler
+	retirer *retirer
 	eraser  *eraser
 
 	servingStart *servingStart
@@ -261,6 +262,11 @@ func New(cfg Config) (*Vault, error) {
 	v.Control.OnCollectUses(func(ctx context.Context, k *fsm.Key) error {
 		return errors.Join(v.Misuse.ReportAsked(ctx), g.ReportUses(ctx, k, v.Control.Tell))
 	})
+	v.Control.OnCollectFolderUses(func(ctx context.Context, folder fsm.KeyName) error {
+		return errors.Join(v.Misuse.ReportAsked(ctx), g.ReportFolderUses(ctx, folder, v.Control.Tell))
+	})
+	v.retirer = &retirer{plane: v.Control, wake: make(chan struct{}, 1)}
+	cfg.Replica.OnPublish(v.retirer.published)
 	v.Classes = &Classes{plane: v.Control}
 	v.Minutes = &Minutes{plane: v.Control, identity: cfg.Token.Identity(), software: cfg.Version}
 	v.Dependants = uses.NewDependants(v.Uses, keyCatalog{v.Keys}, v.Access)
@@ -288,7 +294,7 @@ func (v *Vault) Run(ctx context.Context) error {
 	g.Go(func() error { return v.Uses.Run(ctx) })
 	for _, run := range []func(context.Context) error{
 		v.Seal.Run, v.Record.Run, v.Record.RunFloor, v.due.run, v.eraser.run, v.budgets.run, v.graces.run, v.Replicas.Run,
-		v.servingStart.run,
+		v.servingStart.run, v.retirer.run,
 	} {
 		g.Go(func() error { return run(ctx) })
 	}

@@ -208,6 +208,7 @@ var obstacleTexts = map[dependence.Obstacle]string{
 	dependence.Current:       "it has not been replaced",
 	dependence.Reserved:      "the cluster manages it",
 	dependence.Kept:          "it is kept",
+	dependence.Retiring:      "it waits for the retirement of its folder",
 	dependence.Used:          "it was used",
 	dependence.New:           "it is younger than the idle time",
 	dependence.Gap:           "the record of uses has a gap",

@@ -33,6 +33,10 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Keys_SetMount_FullMethodName:        {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_ExportKey_FullMethodName:       {Cost: pipeline.Heavy, Action: fsm.OpExport, Relayed: true},
 
+	vaultpb.Keys_RetireVersions_FullMethodName:   {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Keys_CancelRetirement_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Keys_GetRetirement_FullMethodName:    {Cost: pipeline.Heavy, Relayed: true},
+
 	vaultpb.Classes_CreateClass_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Classes_GetClass_FullMethodName:    {Cost: pipeline.Lookup, Relayed: true},
 	vaultpb.Classes_ListClasses_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},

@@ -176,6 +176,9 @@ func (v *visit) showRequest(problem error) error {
 	}
 	f := frame{Title: quote.Line(r.Brief.Headline), Section: "requests", Live: r.Open() && v.r.Method == http.MethodGet}
 	f.Slower = v.reportWallets(&r)
+	if _, retires := r.Brief.Command.(fsm.RetireVersions); retires { // its report reads a whole folder
+		f.Slower = historyPause
+	}
 	r.Brief.ReportDependants(v.ctx(), v, r.GetId())
 	r.Reviewing = v.reviewing()
 	f.DoneFirst = r.Reviewing

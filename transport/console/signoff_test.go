@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -248,4 +250,18 @@ func TestADenyOfSignOffHidesItFromACallerWhoMayDestroy(t *testing.T) {
 	allow(t, c, &vaultpb.Grant{Who: "kim", Actions: []string{"sign-off"}, Path: "k", Deny: true})
 	v.get("key?name=k").says("!Sign off")
 	v.get("sign-off?name=k&version=1&only=yes").says("would refuse", "Denied by")
+}
+
+func TestAnApproverReadsWhatARetirementDestroys(t *testing.T) {
+	c := transporttest.Start(t, "n1")
+	admin := c.Client(nil)
+	create(t, admin, "pay/k", "aes-256-gcm")
+	must(admin.Encrypt(t.Context(), &vaultpb.EncryptRequest{Name: "pay/k", Plaintext: []byte("m")}))
+	must(admin.RotateKey(t.Context(), &vaultpb.RotateKeyRequest{Name: "pay/k"}))
+	tara := approverOf(t, c, "destroy")
+	vaulttest.AwaitTick()
+	now := timestamppb.New(time.Now().Truncate(time.Second))
+	_, err := admin.RetireVersions(t.Context(), &vaultpb.RetireVersionsRequest{Folder: "pay", ReplacedBefore: now, DestroyFrom: now})
+	tara.get("request?id="+kind.Metadata(err)[kind.MetaRequest]).says("Destroy the old versions of the keys in pay/", "1 version of 1 key",
+		"version 1 of pay/k", "unusable from", "sees every write", "!Caller")
 }

@@ -42,6 +42,13 @@ func (p *Plane) lead(ctx context.Context, from fsm.NodeID, asked proposal) (fsm.
 			return fsm.Result{}, err
 		}
 	}
+	if order, retires := e.Command.(fsm.RetireVersions); retires {
+		p.CollectFolderUses(ctx, order.Folder)
+		// The caller may have lost their rights meanwhile.
+		if err := p.mayPropose(from, asked.Caller, e); err != nil {
+			return fsm.Result{}, err
+		}
+	}
 	if fsm.Dated(e.Command) {
 		if err := p.Clock.Fit(ctx); err != nil {
 			return fsm.Result{}, err

@@ -8,7 +8,10 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 )
 
-const kindReportUses = "report-uses"
+const (
+	kindReportUses       = "report-uses"
+	kindReportFolderUses = "report-folder-uses" // from fsm.RetirementLevel on
+)
 
 type reportUsesQuery struct {
 	Key fsm.KeyName `cbor:"key"`
@@ -41,6 +44,32 @@ func (p *Plane) CollectUses(ctx context.Context, c fsm.Command) error {
 		}
 		return nil
 	})...)
+}
+
+type reportFolderUsesQuery struct {
+	Folder fsm.KeyName `cbor:"folder"`
+}
+
+// OnCollectFolderUses is OnCollectUses for the old versions of a folder's keys.
+func (p *Plane) OnCollectFolderUses(report func(ctx context.Context, folder fsm.KeyName) error) {
+	Handle(p, kindReportFolderUses, func(ctx context.Context, q reportFolderUsesQuery) (struct{}, error) {
+		return struct{}{}, report(ctx, q.Folder)
+	})
+}
+
+// CollectFolderUses asks every node that is not drained, once, to commit its uses of a folder's old versions. It ignores a node that does
+// not answer: a later report still withdraws a sign-off, and each version's destruction waits for every node.
+func (p *Plane) CollectFolderUses(ctx context.Context, folder fsm.KeyName) {
+	s := p.State()
+	if s.FeatureLevel() < fsm.RetirementLevel || fsm.ValidKeyName(string(folder)) != nil {
+		return
+	}
+	AskAll(ctx, p, s, func(ctx context.Context, n fsm.Node) (err error) {
+		if n.DrainedAt == 0 {
+			_, err = Ask[struct{}](ctx, p, n.ID, kindReportFolderUses, reportFolderUsesQuery{folder})
+		}
+		return err
+	})
 }
 
 // checkRangeEndsNoHold refuses a sign-off whose range would end the hold of a destruction. The node that was called has stopped the

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -49,6 +50,12 @@ func (g *Guard) Return(ctx context.Context, report func(context.Context, fsm.Com
 // ReportUses returns nil when the log has this node's latest use of every version of a key.
 func (g *Guard) ReportUses(ctx context.Context, k *fsm.Key, report func(context.Context, fsm.Command) error) error {
 	return g.recordUses(ctx, func() []fsm.UsedVersion { return g.ledger.untoldOf(g.cfg.State(), k) }, report)
+}
+
+// ReportFolderUses is ReportUses for the replaced versions of all keys in a folder. It leaves out the primary versions, which have
+// most of the uses and are never retired.
+func (g *Guard) ReportFolderUses(ctx context.Context, folder fsm.KeyName, report func(context.Context, fsm.Command) error) error {
+	return g.recordUses(ctx, func() []fsm.UsedVersion { return g.ledger.untoldInFolder(g.cfg.State(), folder) }, report)
 }
 
 // recordUses reports the uses that are due. Those that it could not report stay for the next time.
@@ -152,6 +159,19 @@ func (l *ledger) untoldOf(s *fsm.State, k *fsm.Key) (all []fsm.UsedVersion) {
 		}
 	}
 	return all
+}
+
+func (l *ledger) untoldInFolder(s *fsm.State, folder fsm.KeyName) []fsm.UsedVersion {
+	prefix := string(folder) + "/"
+	return walk(&l.mu, l.tallies, func(id accountID, t *tally) (fsm.UsedVersion, bool) {
+		if l.applyRecoveredUses(s, id, t); !t.pending() {
+			return fsm.UsedVersion{}, false
+		}
+		if k := s.KeyRecordByID(id.key); k == nil || id.version >= k.Primary || !strings.HasPrefix(string(k.Name), prefix) {
+			return fsm.UsedVersion{}, false
+		}
+		return t.tell(s, id), true
+	})
 }
 
 // mark puts back what could not be reported. The tally still has its caller.

@@ -20,6 +20,7 @@
 //	Dependants.List     what speaks against retiring a version: dependantslist.go, dependants.go, versiongaps.go,
 //	                    earliercallers.go, remainder.go
 //	Dependants.SignOff  states that old versions are not needed, and names the other callers: signoff.go
+//	Dependants.Retire   does so for a folder, and reports what goes: retirement.go, retirementreport.go
 //	Evidence.List       single uses, merged from all logs: uses.go, usetotals.go
 //	Evidence.Preview    which grants were used, and which past uses a change would have refused: preview*.go
 //

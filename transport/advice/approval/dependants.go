@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/keyinfo/dependence"
@@ -11,6 +12,10 @@ import (
 
 // ReportDependants adds what depends on the versions whose use the open request with this id would end or narrow.
 func (b *Brief) ReportDependants(ctx context.Context, c vaultpb.KeysClient, id string) {
+	if _, retires := b.Command.(fsm.RetireVersions); retires {
+		b.reportRetirement(ctx, c, id)
+		return
+	}
 	on := dependence.Narrowed(b.Command)
 	if !b.open || on == (dependence.Subject{}) {
 		return

@@ -62,6 +62,8 @@ func keyAct(command fsm.Command, terms []fsm.Term) string {
 			return "state that no data needs " + versionOf(c.Name, c.Version) + ", so that it can be destroyed even if it is kept"
 		}
 		return fmt.Sprintf("state that no data needs key %s below version %d, so that those versions can be destroyed", c.Name, c.Below)
+	case fsm.RetireVersions:
+		return retirementAct(c)
 	case fsm.SetBudget:
 		if c.Limit.None() {
 			return "remove the usage limit of key " + string(c.Name)

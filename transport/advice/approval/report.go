@@ -38,6 +38,8 @@ func (b *Brief) report(r *vaultpb.ChangeRequest, terms []fsm.Term, now time.Time
 				fact("check first", "the application has its current database, and no refusal frees a withdrawal that has a stored "+
 					"transaction; an application without that rule must mark those withdrawals as signed"))
 		}
+	case fsm.RetireVersions:
+		terms = b.leadWithRetirement(c, terms)
 	case fsm.ChangeKey:
 		if c.Action == fsm.ActionDestroy && b.open {
 			b.Reported = append(b.Reported, destruction(c, r, now)...)

@@ -16,6 +16,17 @@ import (
 // corpus has an entry for each shape of event that the tests of release 0.7 reach. See fsm/testdata/replay.
 const corpus = "../../../fsm/testdata/release-82c969cf/entries.cbor.gz"
 
+// laterEvents are samples of the events that were added after that release.
+var laterEvents = []fsm.Event{
+	{
+		Action: fsm.ActionRetire, Subject: "cluster",
+		Detail: "folder=pay retirement=7 replaced_before=2030-01-01T00:00:00Z destroy_from=2030-05-01T00:00:00Z algorithms=encryption",
+	},
+	{Action: fsm.ActionSignOff, Subject: "key/pay/k", Version: 1, Detail: "folder=pay retirement=7 destroy_from=2030-05-01T00:00:00Z"},
+	{Action: "key.continue-retirement", Subject: "cluster", To: fsm.RetirementDone, Detail: "folder=pay retirement=7 versions=1000"},
+	{Action: fsm.ActionCancelRetirement, Subject: "cluster", Detail: "folder=pay retirement=9"},
+}
+
 // transition is the part of the corpus's frozen format that leads to events.
 type transition struct {
 	From     [32]byte `cbor:"1,keyasint"`

@@ -57,7 +57,7 @@ func TestEveryActionIsDescribed(t *testing.T) {
 	}
 	lines := map[string]string{}
 	seen := map[fsm.Action]bool{}
-	for _, e := range emitted(t) {
+	for _, e := range append(emitted(t), laterEvents...) {
 		seen[e.Action] = true
 		line := logline.Describe(e, logline.ExactAction)
 		for _, name := range namedIn(e) {

@@ -82,6 +82,16 @@ func (l *Line) describe() {
 		} else if l.fields.Has("unneeded") {
 			l.summary = l.fields.Find("unneeded").Text + " " + e.To
 		}
+	case fsm.ActionRetire:
+		l.summary = join(" ", "old versions in", field("folder")+"/", labelled("are destroyed from ", l.date("destroy_from")))
+	case fsm.ActionCancelRetirement:
+		l.summary = "no retirement in " + field("folder") + "/ goes ahead"
+	case "key.continue-retirement":
+		l.summary = join(" ", field("folder")+"/", e.To, "after changing", field("versions"), "of its versions")
+	case fsm.ActionSignOff:
+		if l.fields.Has("retirement") {
+			l.summary = join(" ", "with", field("folder")+"/", labelled("to be destroyed from ", l.date("destroy_from")))
+		}
 	case "key.keep": // a person's reason does not give the cause
 		l.summary = l.fields.Find("cause").Text
 	case fsm.OpExport: // the recipient comes first, and in full, because people compare it
@@ -101,12 +111,14 @@ func (l *Line) describe() {
 	}
 }
 
-func (l *Line) until(field string) string {
+func (l *Line) until(field string) string { return labelled("until ", l.date(field)) }
+
+func (l *Line) date(field string) string {
 	at, err := l.fields.Time(field)
 	if err != nil {
 		return ""
 	}
-	return "until " + plain.Date(at.Time())
+	return plain.Date(at.Time())
 }
 
 // rule reads the text of an fsm.Rule: grant or deny, who, the actions, the path and any conditions. A review adds its signature.

@@ -147,13 +147,19 @@ func (k *Keeper) Decide(ctx context.Context, c policy.Principal, id fsm.RequestI
 	return k.Request(ctx, c, d.ID)
 }
 
+// MayExecute reports whether the caller has opened a request, with their present credential or with one that it renews.
+func MayExecute(s *fsm.State, c policy.Principal, r *fsm.ChangeRequest) bool {
+	shown := s.CertificateRecord(c.Serial)
+	return r.By == c.ID && (shown == nil || r.With == "" || r.With == cmp.Or(shown.Origin, shown.Serial))
+}
+
 // Execute gives the command of an approved request again, for its requester. His rights, his second factor and the approvals are checked as for any command.
 func (k *Keeper) Execute(ctx context.Context, c policy.Principal, id fsm.RequestID, request string) (Request, uint64, error) {
 	r, _, err := k.Request(ctx, c, request)
-	switch shown := k.plane.State().CertificateRecord(c.Serial); {
+	switch {
 	case err != nil:
 		return r, 0, err
-	case r.By != c.ID || shown != nil && r.With != "" && r.With != cmp.Or(shown.Origin, shown.Serial):
+	case !MayExecute(k.plane.State(), c, r.ChangeRequest):
 		return r, 0, fmt.Errorf("%w: only %s executes request %s, with the certificate or token that has opened it", policy.ErrDenied, fsm.WhoOf(r.By), request)
 	case fsm.Repeated(r.Command):
 		return r, 0, invalid(fmt.Errorf("request %s is executed by giving the same command again, because its result is for you "+

@@ -13,6 +13,9 @@ const LedgerSkew = time.Minute
 // Asked is the action of a caller who had the right, and was refused because of the version's state. It is no use.
 const Asked = fsm.Action(fsm.BecauseAsked)
 
+// Unreached is the cause of a version that the retirement of a folder covers, but has ended without signing off.
+const Unreached fsm.FateCause = "unreached"
+
 // Writes are the operations whose results only the same version's secret opens or verifies. A rewrap is recorded as an
 // encryption by the version that it moves the value to.
 var Writes = []fsm.Action{fsm.OpEncrypt, fsm.OpDataKey, fsm.OpEncryptPublic, fsm.OpEncapsulate, fsm.OpMAC}
@@ -25,6 +28,7 @@ const (
 	Current       Obstacle = "current"  // it is the primary version, a coming one, or the one with which a CA issues
 	Reserved      Obstacle = "reserved" // the key is one of the cluster's own
 	Kept          Obstacle = "kept"     // see fsm.Keep
+	Retiring      Obstacle = "retiring" // the retirement of its folder has given it a date
 	Used          Obstacle = "used"
 	New           Obstacle = "new" // it is younger than the time for which it must be idle
 	Gap           Obstacle = "gap"
