@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/quote"
 	"github.com/conclave-vault/conclave/internal/suggest"
@@ -187,8 +188,23 @@ wait is over, on Tron and Solana with a rebuilt transaction.`,
 		default:
 			reply, err = c.ExecuteRequest(cmd.Context(), &vaultpb.ExecuteRequestRequest{Id: args[0], RequestId: e.Flags.RequestID})
 		}
+		if err == nil && reply.GetRequest().GetAction() == string(fsm.ActionRetire) {
+			return showRetirement(cmd.Context(), e, c, reply)
+		}
 		return showRequest(cmd.Context(), e, c, reply, err)
 	})
+}
+
+// showRetirement waits until an executed request has reached every key of its folder, and shows the request with the result.
+func showRetirement(ctx context.Context, e *cli.Env, c *client.Client, reply *vaultpb.RequestReply) error {
+	result, err := impact.AwaitRetirement(ctx, e, c, &vaultpb.GetRetirementRequest{ApprovalRequest: reply.GetRequest().GetId()})
+	if kind.Of(err) == kind.NotFound { // it was executed before the latest retirements
+		return showRequest(ctx, e, c, reply, nil)
+	}
+	if err = showRequest(ctx, e, c, reply, err); err == nil && !e.Structured() {
+		err = e.WriteText("\n" + impact.RetirementText(e, result))
+	}
+	return cmp.Or(err, impact.CheckNotStopped(result))
 }
 
 // awaitVerdict asks until a request waits no more. People take hours, so it outlasts a cluster that is away for a while.

@@ -64,7 +64,7 @@ var bulkActions = map[string]string{
 
 	"set-class": "Move the selected keys to a class, unless that ends a version's use at once",
 	"retire":    "Deactivate old versions that are finished or idle, and have no other dependant",
-	"sign-off":  "State that no data needs the old versions of the selected keys",
+	"sign-off":  "State that no data needs old versions, or retire those of a folder",
 }
 
 func bulkCommand(e *cli.Env) *cobra.Command {
@@ -140,6 +140,10 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 			rotated := impact.Rotations{}
 			classOf := map[string]string{}
 			retiring := map[string]*vaultpb.Key{} // only the keys that may hold funds
+			held := map[string][]string{}
+			var retired []*vaultpb.VersionDependants
+			var needingApproval plannedActions
+			var summary string // of a plan that is too long to list
 			unmatched := slices.Clone(query.GetClasses())
 			err = eachSelected(cmd, c, query, func(k *vaultpb.Key) {
 				if action == "resume" && !cli.NamesExactly(k, query.GetLabels()) {
@@ -165,6 +169,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 					for _, held := range advice.HeldDestructions(k) { // the job leaves these alone
 						e.Say("%s: %s", k.GetName(), held)
 					}
+					held[k.GetName()] = heldVersions(k)
 				}
 				if action == "suspend" {
 					warnOfCopies(e, k, &vaultpb.ChangeKeyRequest{Action: vaultpb.KeyAction_KEY_ACTION_SUSPEND})
@@ -188,20 +193,20 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 			case action == "rotate":
 				rotated.Warn(e)
 			case action == "retire":
-				retirement, err := todo.planRetirement(cmd.Context(), c, query, plan, classOf)
+				retirement, err := todo.planRetirement(cmd.Context(), c, query, plan, classOf, held)
 				if err != nil {
 					return err
 				}
+				retired = retirement.retired
 				retirement.warn(e, todo, dryRun)
 				for _, k := range todo.Keys {
 					warnOfFunds(e, advice.StrandsFunds(retiring[k.Name], k.Versions...))
 				}
 				if dryRun && !e.Structured() && retirement.long(e) {
-					e.Say("nothing was changed; -o wide lists every key")
-					return e.WriteText(cli.PrintableLines(retirement.summary()))
+					summary = retirement.summary()
 				}
 			case action == "sign-off":
-				err = todo.planSignOffs(cmd.Context(), &b, c, plan)
+				needingApproval, err = todo.planSignOffs(cmd.Context(), &b, c, plan)
 			case action == "set-class":
 				impact.WarnOfAddresses(cmd.Context(), e, c, todo.Class, withAddresses...)
 				impact.WarnOfDestroyingClass(cmd.Context(), e, c, todo.Class, nil)
@@ -210,10 +215,17 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 				q := selecting(&vaultpb.ListDependantsRequest{}, query)
 				impact.Warn(e, ofChanged(advice.AskDependants(cmd.Context(), c, q, advice.ManyPatience), plan))
 			}
+			if err == nil && action != "sign-off" {
+				needingApproval, err = todo.needingApproval(cmd.Context(), c, todo.plannedActions(plan, retired), classOf)
+			}
 			if err != nil {
 				return err
-			} else if dryRun {
-				return showResults(e, plan)
+			}
+			err = todo.checkRoomForRequests(cmd.Context(), c, needingApproval, query)
+			if dryRun {
+				return cmp.Or(showPlan(e, plan, summary), err)
+			} else if err != nil {
+				return err
 			}
 			if err := e.Decide(cmd.Context(), todo.question(todo.Keys)); err != nil {
 				return err
@@ -254,6 +266,8 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 			"the `time` at which the re-encryption began, in RFC 3339 or as a duration ago: sign off the versions that were old by then")
 		f.Uint32Var(&todo.Below, "below", 0, "sign off the versions below this `version` of every key")
 		f.StringVar(&todo.Reason, "reason", "", "reason to record in the log")
+		folder := folderOrder{env: e, query: query, replacedBefore: &replacedBefore, reason: &todo.Reason, dryRun: &dryRun}
+		folder.addTo(c)
 	case "label":
 		listflag.LinesVar(f, &set, "set", "`name=value`, repeatable: add or replace this label")
 		listflag.LinesVar(f, &todo.Remove, "remove", "`name` of a label to remove; repeatable")
@@ -267,6 +281,14 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 		cli.Required(c, "reason")
 	}
 	return c
+}
+
+func showPlan(e *cli.Env, plan []keyResult, summary string) error {
+	if summary == "" {
+		return showResults(e, plan)
+	}
+	e.Say("nothing was changed; -o wide lists every key")
+	return e.WriteText(cli.PrintableLines(summary))
 }
 
 func (j job) validate() error {

@@ -73,6 +73,20 @@ func (j job) idle(
 	return idle, staying
 }
 
+// heldVersions says that the job leaves a key's held destructions to an officer. The list of old versions does not have them.
+func heldVersions(k *vaultpb.Key) []string {
+	var held []uint32
+	for _, v := range k.GetVersions() {
+		if v.GetDestructionHeldFor() != "" {
+			held = append(held, v.GetVersion())
+		}
+	}
+	if len(held) == 0 {
+		return nil
+	}
+	return []string{"the destruction of " + advice.VersionRanges(held) + " is held for an officer"}
+}
+
 // retirementDetail says what becomes of the idle versions, and then why the others stay.
 func retirementDetail(idle []*vaultpb.VersionDependants, outcome string, staying []string) string {
 	var names []string
@@ -85,9 +99,10 @@ func retirementDetail(idle []*vaultpb.VersionDependants, outcome string, staying
 	return cmp.Or(strings.Join(staying, "; "), "it has no old version to retire")
 }
 
-// planRetirement chooses the versions. plan has one line for each key of the job.
+// planRetirement chooses the versions. plan has one line for each key of the job, and held has each key's heldVersions.
 func (j job) planRetirement(
 	ctx context.Context, c *client.Client, filter *vaultpb.ListKeysRequest, plan []keyResult, classOf map[string]string,
+	held map[string][]string,
 ) (retirementPlan, error) {
 	p := retirementPlan{keys: len(j.Keys), outcomes: map[string]string{}, stays: map[*vaultpb.VersionDependants]stay{}}
 	listed, err := c.ListClasses(ctx, &vaultpb.ListClassesRequest{})
@@ -120,7 +135,7 @@ func (j job) planRetirement(
 			}
 			return s
 		})
-		plan[i].Detail = retirementDetail(idle, p.outcomes[k.Name], staying)
+		plan[i].Detail = retirementDetail(idle, p.outcomes[k.Name], append(staying, held[k.Name]...))
 		if len(idle) == 0 {
 			plan[i].Result = resultWouldSkip
 		}
@@ -156,6 +171,7 @@ func (j job) retire(ctx context.Context, c *client.Client, chosen chosenKey, k *
 		}
 		return stay{detail: "it was not idle when the job began"}
 	})
+	staying = append(staying, heldVersions(k)...)
 	if len(idle) == 0 {
 		return resultSkipped, retirementDetail(nil, "", staying), keybatch.AwaitForce(ctx, c, k)
 	}

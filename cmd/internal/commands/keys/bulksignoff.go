@@ -148,8 +148,8 @@ func (j job) signOffKey(ctx context.Context, c *client.Client, k chosenKey, dry 
 	return out, nil
 }
 
-// planSignOffs tries each key, and names the callers for whom the job speaks.
-func (j job) planSignOffs(ctx context.Context, b *batch, c *client.Client, plan []keyResult) error {
+// planSignOffs tries each key, and names the callers for whom the job speaks. It returns the keys that need approval.
+func (j job) planSignOffs(ctx context.Context, b *batch, c *client.Client, plan []keyResult) (plannedActions, error) {
 	results := make([]keySignOffResult, len(plan))
 	err := b.Each(ctx, len(plan), func(i int) (err error) {
 		if plan[i].Result == resultWouldSkip {
@@ -170,11 +170,15 @@ func (j job) planSignOffs(ctx context.Context, b *batch, c *client.Client, plan 
 		return nil
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var covered []*vaultpb.VersionDependants
-	for _, r := range results {
+	needingApproval := plannedActions{}
+	for i, r := range results {
 		covered = append(covered, r.covered...)
+		if len(r.reply.GetNeeds()) > 0 {
+			needingApproval[plan[i].Name] = []fsm.Action{fsm.ActionSignOff}
+		}
 	}
 	impact.WarnOfCallers(b.env, "the sign-off speaks for these callers", covered, advice.Callers)
 	withdrawn := slices.DeleteFunc(covered, func(v *vaultpb.VersionDependants) bool {
@@ -186,7 +190,7 @@ func (j job) planSignOffs(ctx context.Context, b *batch, c *client.Client, plan 
 	if slices.ContainsFunc(results, func(r keySignOffResult) bool { return r.reply.GetCallersIncomplete() }) {
 		b.env.Say(callersIncomplete)
 	}
-	return nil
+	return needingApproval, nil
 }
 
 func (j job) signOff(ctx context.Context, c *client.Client, k chosenKey, o *keyResult) (result, detail string, err error) {

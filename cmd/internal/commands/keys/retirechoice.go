@@ -50,6 +50,8 @@ func (j job) stays(v *vaultpb.VersionDependants, class *vaultpb.Class, now time.
 			reason: "kept, because " + advice.KeepCause(v.GetFinish().GetKeptFor()), detail: advice.Kept(v.GetFinish()),
 			callers: advice.Unmoved(v),
 		}
+	case slices.Contains(obstacles, string(dependence.Retiring)):
+		return waitingForFolder(v)
 	case j.Finished && !v.GetFinish().GetFinished():
 		s := stay{reason: "not finished", detail: advice.FinishText(v.GetFinish()), callers: advice.Unmoved(v)}
 		if at := v.GetFinish().GetAt(); at != nil {
@@ -67,6 +69,16 @@ func (j job) stays(v *vaultpb.VersionDependants, class *vaultpb.Class, now time.
 		return stay{reason: "stored data or a signer may need it", detail: j.unfinished(v), callers: advice.Unmoved(v)}
 	}
 	return stay{}
+}
+
+// waitingForFolder leaves a version to the dates that the approvers of its folder's retirement have agreed to.
+func waitingForFolder(v *vaultpb.VersionDependants) stay {
+	reason := advice.Obstacles(v, []string{string(dependence.Retiring)}, time.Time{})
+	at := v.GetFate().GetDestroyAt()
+	if at == nil {
+		return stay{reason: reason, detail: reason}
+	}
+	return stay{reason: reason, detail: reason + ", which destroys it on " + plain.Date(at.AsTime()), until: at.AsTime()}
 }
 
 func obstructed(v *vaultpb.VersionDependants, obstacles []string, idleSince time.Time) stay {
