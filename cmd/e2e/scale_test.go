@@ -19,6 +19,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/e2e/harness"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -43,6 +44,8 @@ func BenchmarkScale(b *testing.B) {
 	b.Run("restart-follower", func(b *testing.B) { c.restart(b, c.follower(b)) })
 	b.Run("restart-leader", func(b *testing.B) { c.restart(b, c.leader(b)) })
 	b.Run("backup", c.backUp)
+	b.Run("retire", c.retire)
+	b.Run("cancel-retirement", c.cancelRetirement)
 	b.Run("rotate-master", c.rotateMaster)
 	b.Run("erase", c.erase)
 	b.Run("join", c.join)
@@ -173,6 +176,27 @@ func (c *largeCluster) backUp(b *testing.B) {
 	path := filepath.Join(b.TempDir(), "backup")
 	c.measure(b, c.nodes, func() { c.command(b, c.admin, "backup", "save", path) })
 	b.ReportMetric(diskMiB(b, path), "backup-MiB")
+}
+
+// retire lasts from the dry run until every old version is signed off. Compare its gap with that of the backup.
+func (c *largeCluster) retire(b *testing.B) {
+	if *scaleVersions <= 1 {
+		b.Skip("it needs -scale.versions")
+	}
+	c.measure(b, c.nodes, func() {
+		said := c.command(b, c.admin, "bulk", "sign-off", "--prefix", "tenants/",
+			"--replaced-before", "0s", "--destroy-from", "90d", "--yes")
+		if want := plain.Count(scaleStock()*(*scaleVersions-1), "version") + " signed off"; !strings.Contains(said, want) {
+			b.Errorf("want %s: %s", want, harness.Tail(said))
+		}
+	})
+}
+
+func (c *largeCluster) cancelRetirement(b *testing.B) {
+	if *scaleVersions <= 1 {
+		b.Skip("it needs -scale.versions")
+	}
+	c.measure(b, c.nodes, func() { c.command(b, c.admin, "bulk", "sign-off", "--prefix", "tenants/", "--withdraw") })
 }
 
 // rotateMaster lasts until every key is rewrapped.
