@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"
 )
 
-// TestTheGuidePassesThePCIReport cannot wait 90 days. It sees that the destruction holds back, and then forces it.
+// TestTheGuidePassesThePCIReport cannot wait 120 days, so it only checks the date. TestAFolderRetiresWithOneDecision sees it come.
 func TestTheGuidePassesThePCIReport(t *testing.T) {
 	t.Parallel()
 	receiver, c := newRsyslog(t), unplanned(t)
@@ -39,19 +39,24 @@ func TestTheGuidePassesThePCIReport(t *testing.T) {
 	code := authenticator(t, admin.revealing().field(t, "secret", b.Args("factor enrol")...))
 	admin.input(code).ok(t, b.Args("factor verify")...)
 	p.sees(b, "key dependants", `billing`)
-	p.sees(b, "key sign-off", `would be signed off`, `billing`)
+	p.words["TIME"] = time.Now().Format(time.RFC3339Nano)
+	p.sees(b, "bulk sign-off", `^destroys +1 version of 1 key$`, `in one request`)
+	p.sees(b, "request wait", `^state +executed`, `^destroys +1 version of 1 key$`)
+	destroyAt, err := time.Parse(time.RFC3339, admin.field(t, "versions.0.fate.destroy_at", "key", "show", "cards/pan"))
+	if days := time.Until(destroyAt).Hours() / 24; err != nil || days < 119 || days > 120 {
+		t.Errorf("version 1 is destroyed at %s (%v), want in 120 days", destroyAt, err)
+	}
+	p.sees(b, "bulk sign-off", `cancelled the retirement of 1 version`)
 	admin.ok(t, "bulk", "retire", "--prefix", "cards/", "--finished", "--reason", "too early", "--yes")
 	if err := firstVersionIs("active"); err != nil {
 		t.Fatal(err)
 	}
 	p.sees(b, "bulk retire", `version 1 deactivated`)
-	p.sees(b, "bulk retire", `protects it as in use until`)
 	if err := firstVersionIs("deactivated"); err != nil {
 		t.Fatal(err)
 	}
-	admin.ok(t, "key", "destroy", "cards/pan", "--version", "1", "--reason", "re-encrypted", "--override-in-use")
 	p.who("billing").ok(t, "decrypt", "cards/pan", "message.enc", "--out", "message.dec")
-	p.sees(b, "key history", `rotate`, `sign-off`, `deactivate`, `destroy`)
+	p.sees(b, "key history", `rotate`, `sign-off`, `withdraw-sign-off`, `deactivate`)
 	p.sees(b, "report compliance", `^3\.7\.4 +checked part met`, `^7\.2\.4 +checked part met`)
 
 	var signed struct {
