@@ -175,15 +175,15 @@ var errNoRetirement = fmt.Errorf("%w: there is no such retirement among the late
 
 // Retirement reports on a retirement or a cancellation to its caller, to its approvers, and to readers of the log.
 func (ds *Dependants) Retirement(ctx context.Context, c policy.Principal, q RetirementQuery) (RetirementStatus, error) {
+	s, err := ds.plane.CurrentFor(ctx, c, fsm.ReadRequests, fsm.Resource{})
+	if err != nil {
+		return RetirementStatus{}, err
+	}
 	if (q.ID == 0) == (q.Request == "") {
 		return RetirementStatus{}, fmt.Errorf("%w: give either the id of a retirement, or that of its request", control.ErrInvalid)
 	}
 	if q.Request != "" {
 		return ds.requestedRetirement(ctx, c, q)
-	}
-	s, err := ds.plane.CurrentFor(ctx, c, fsm.ReadRequests, fsm.Resource{})
-	if err != nil {
-		return RetirementStatus{}, err
 	}
 	r, found := findRetirement(s, hasIndex(q.ID))
 	gaveIt := r.By == c.ID && policy.Authorize(s, c, actionOf(r), s.Concerned(r.Order)) == nil // a token may be limited to other keys
