@@ -128,7 +128,7 @@ func TestEverythingInTheStateIsJudgedForGraces(t *testing.T) {
 		grantChanges access changeRequests issuers issued issuedEnds issuedCounts people graces held former rosters master ceremonies form parts digestOnce copying digest
 		ID Dev FeatureLevel Authority CreatedAt MasterGeneration GossipKnown GossipSince Former Begun Unaccounted
 		Kept Approvals Moved ErasedAt HeldForgotten Floor Lease
-		objects uniqueFolders misuses decoys credentialUses passkeys PasskeyAddress Retirements
+		objects uniqueFolders misuses decoys credentialUses passkeys PasskeyAddress Retirements EndedRetirements
 		Migration mounts wallets spends withdrawals allowances windows addressLists listed`
 	for _, of := range []reflect.Type{reflect.TypeFor[State](), reflect.TypeFor[Cluster]()} {
 		for f := range of.Fields() {
