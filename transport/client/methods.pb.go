@@ -69,6 +69,23 @@ func (c *Client) WithdrawSignOff(ctx context.Context, in *vaultpb.WithdrawSignOf
 	return invoke[vaultpb.KeyReply](ctx, c, vaultpb.Keys_WithdrawSignOff_FullMethodName, in, opts)
 }
 
+// RetireVersions signs off the old versions of the keys in a folder, and has the cluster destroy them from a date. It needs the right
+// and the approvals to destroy, once for the whole folder. It returns when the decision is recorded: GetRetirement has the result.
+func (c *Client) RetireVersions(ctx context.Context, in *vaultpb.RetireVersionsRequest, opts ...grpc.CallOption) (*vaultpb.RetirementReply, error) {
+	return invoke[vaultpb.RetirementReply](ctx, c, vaultpb.Keys_RetireVersions_FullMethodName, in, opts)
+}
+
+// CancelRetirement cancels every retirement for the keys in a folder. It also closes the requests, and stops the running retirements,
+// whose folders overlap that one. It needs the right sign-off or destroy, and no approval. GetRetirement has the result.
+func (c *Client) CancelRetirement(ctx context.Context, in *vaultpb.CancelRetirementRequest, opts ...grpc.CallOption) (*vaultpb.CancelRetirementReply, error) {
+	return invoke[vaultpb.CancelRetirementReply](ctx, c, vaultpb.Keys_CancelRetirement_FullMethodName, in, opts)
+}
+
+// GetRetirement reports on a recent retirement or cancellation, or on a request to approve a retirement. It changes nothing.
+func (c *Client) GetRetirement(ctx context.Context, in *vaultpb.GetRetirementRequest, opts ...grpc.CallOption) (*vaultpb.RetirementReply, error) {
+	return invoke[vaultpb.RetirementReply](ctx, c, vaultpb.Keys_GetRetirement_FullMethodName, in, opts)
+}
+
 // GetPublicKey returns the public key of a key version.
 func (c *Client) GetPublicKey(ctx context.Context, in *vaultpb.GetPublicKeyRequest, opts ...grpc.CallOption) (*vaultpb.PublicKeyReply, error) {
 	return invoke[vaultpb.PublicKeyReply](ctx, c, vaultpb.Keys_GetPublicKey_FullMethodName, in, opts)

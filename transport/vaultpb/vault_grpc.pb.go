@@ -35,28 +35,31 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Keys_CreateKey_FullMethodName       = "/conclave.vault.v1.Keys/CreateKey"
-	Keys_GetKey_FullMethodName          = "/conclave.vault.v1.Keys/GetKey"
-	Keys_ResolveKey_FullMethodName      = "/conclave.vault.v1.Keys/ResolveKey"
-	Keys_ListKeys_FullMethodName        = "/conclave.vault.v1.Keys/ListKeys"
-	Keys_KeyHistory_FullMethodName      = "/conclave.vault.v1.Keys/KeyHistory"
-	Keys_RotateKey_FullMethodName       = "/conclave.vault.v1.Keys/RotateKey"
-	Keys_ChangeKey_FullMethodName       = "/conclave.vault.v1.Keys/ChangeKey"
-	Keys_CheckKeyChange_FullMethodName  = "/conclave.vault.v1.Keys/CheckKeyChange"
-	Keys_ListDependants_FullMethodName  = "/conclave.vault.v1.Keys/ListDependants"
-	Keys_SignOff_FullMethodName         = "/conclave.vault.v1.Keys/SignOff"
-	Keys_WithdrawSignOff_FullMethodName = "/conclave.vault.v1.Keys/WithdrawSignOff"
-	Keys_GetPublicKey_FullMethodName    = "/conclave.vault.v1.Keys/GetPublicKey"
-	Keys_SetBudget_FullMethodName       = "/conclave.vault.v1.Keys/SetBudget"
-	Keys_ReleaseKeys_FullMethodName     = "/conclave.vault.v1.Keys/ReleaseKeys"
-	Keys_UpdateKey_FullMethodName       = "/conclave.vault.v1.Keys/UpdateKey"
-	Keys_SetKeyClass_FullMethodName     = "/conclave.vault.v1.Keys/SetKeyClass"
-	Keys_CreateImportKey_FullMethodName = "/conclave.vault.v1.Keys/CreateImportKey"
-	Keys_ImportKey_FullMethodName       = "/conclave.vault.v1.Keys/ImportKey"
-	Keys_ExportKey_FullMethodName       = "/conclave.vault.v1.Keys/ExportKey"
-	Keys_GetMount_FullMethodName        = "/conclave.vault.v1.Keys/GetMount"
-	Keys_ListMounts_FullMethodName      = "/conclave.vault.v1.Keys/ListMounts"
-	Keys_SetMount_FullMethodName        = "/conclave.vault.v1.Keys/SetMount"
+	Keys_CreateKey_FullMethodName        = "/conclave.vault.v1.Keys/CreateKey"
+	Keys_GetKey_FullMethodName           = "/conclave.vault.v1.Keys/GetKey"
+	Keys_ResolveKey_FullMethodName       = "/conclave.vault.v1.Keys/ResolveKey"
+	Keys_ListKeys_FullMethodName         = "/conclave.vault.v1.Keys/ListKeys"
+	Keys_KeyHistory_FullMethodName       = "/conclave.vault.v1.Keys/KeyHistory"
+	Keys_RotateKey_FullMethodName        = "/conclave.vault.v1.Keys/RotateKey"
+	Keys_ChangeKey_FullMethodName        = "/conclave.vault.v1.Keys/ChangeKey"
+	Keys_CheckKeyChange_FullMethodName   = "/conclave.vault.v1.Keys/CheckKeyChange"
+	Keys_ListDependants_FullMethodName   = "/conclave.vault.v1.Keys/ListDependants"
+	Keys_SignOff_FullMethodName          = "/conclave.vault.v1.Keys/SignOff"
+	Keys_WithdrawSignOff_FullMethodName  = "/conclave.vault.v1.Keys/WithdrawSignOff"
+	Keys_RetireVersions_FullMethodName   = "/conclave.vault.v1.Keys/RetireVersions"
+	Keys_CancelRetirement_FullMethodName = "/conclave.vault.v1.Keys/CancelRetirement"
+	Keys_GetRetirement_FullMethodName    = "/conclave.vault.v1.Keys/GetRetirement"
+	Keys_GetPublicKey_FullMethodName     = "/conclave.vault.v1.Keys/GetPublicKey"
+	Keys_SetBudget_FullMethodName        = "/conclave.vault.v1.Keys/SetBudget"
+	Keys_ReleaseKeys_FullMethodName      = "/conclave.vault.v1.Keys/ReleaseKeys"
+	Keys_UpdateKey_FullMethodName        = "/conclave.vault.v1.Keys/UpdateKey"
+	Keys_SetKeyClass_FullMethodName      = "/conclave.vault.v1.Keys/SetKeyClass"
+	Keys_CreateImportKey_FullMethodName  = "/conclave.vault.v1.Keys/CreateImportKey"
+	Keys_ImportKey_FullMethodName        = "/conclave.vault.v1.Keys/ImportKey"
+	Keys_ExportKey_FullMethodName        = "/conclave.vault.v1.Keys/ExportKey"
+	Keys_GetMount_FullMethodName         = "/conclave.vault.v1.Keys/GetMount"
+	Keys_ListMounts_FullMethodName       = "/conclave.vault.v1.Keys/ListMounts"
+	Keys_SetMount_FullMethodName         = "/conclave.vault.v1.Keys/SetMount"
 )
 
 // KeysClient is the client API for Keys service.
@@ -93,6 +96,14 @@ type KeysClient interface {
 	// WithdrawSignOff withdraws sign-offs, and holds any destruction that depended on them. It also confirms that a version
 	// stays which a call has made kept. It needs no approval.
 	WithdrawSignOff(ctx context.Context, in *WithdrawSignOffRequest, opts ...grpc.CallOption) (*KeyReply, error)
+	// RetireVersions signs off the old versions of the keys in a folder, and has the cluster destroy them from a date. It needs the right
+	// and the approvals to destroy, once for the whole folder. It returns when the decision is recorded: GetRetirement has the result.
+	RetireVersions(ctx context.Context, in *RetireVersionsRequest, opts ...grpc.CallOption) (*RetirementReply, error)
+	// CancelRetirement cancels every retirement for the keys in a folder. It also closes the requests, and stops the running retirements,
+	// whose folders overlap that one. It needs the right sign-off or destroy, and no approval. GetRetirement has the result.
+	CancelRetirement(ctx context.Context, in *CancelRetirementRequest, opts ...grpc.CallOption) (*CancelRetirementReply, error)
+	// GetRetirement reports on a recent retirement or cancellation, or on a request to approve a retirement. It changes nothing.
+	GetRetirement(ctx context.Context, in *GetRetirementRequest, opts ...grpc.CallOption) (*RetirementReply, error)
 	// GetPublicKey returns the public key of a key version.
 	GetPublicKey(ctx context.Context, in *GetPublicKeyRequest, opts ...grpc.CallOption) (*PublicKeyReply, error)
 	// SetBudget sets or removes the usage limit of a key. A tighter limit is a restriction and returns as described for ChangeKey. An
@@ -235,6 +246,36 @@ func (c *keysClient) WithdrawSignOff(ctx context.Context, in *WithdrawSignOffReq
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(KeyReply)
 	err := c.cc.Invoke(ctx, Keys_WithdrawSignOff_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) RetireVersions(ctx context.Context, in *RetireVersionsRequest, opts ...grpc.CallOption) (*RetirementReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RetirementReply)
+	err := c.cc.Invoke(ctx, Keys_RetireVersions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) CancelRetirement(ctx context.Context, in *CancelRetirementRequest, opts ...grpc.CallOption) (*CancelRetirementReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CancelRetirementReply)
+	err := c.cc.Invoke(ctx, Keys_CancelRetirement_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) GetRetirement(ctx context.Context, in *GetRetirementRequest, opts ...grpc.CallOption) (*RetirementReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RetirementReply)
+	err := c.cc.Invoke(ctx, Keys_GetRetirement_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -385,6 +426,14 @@ type KeysServer interface {
 	// WithdrawSignOff withdraws sign-offs, and holds any destruction that depended on them. It also confirms that a version
 	// stays which a call has made kept. It needs no approval.
 	WithdrawSignOff(context.Context, *WithdrawSignOffRequest) (*KeyReply, error)
+	// RetireVersions signs off the old versions of the keys in a folder, and has the cluster destroy them from a date. It needs the right
+	// and the approvals to destroy, once for the whole folder. It returns when the decision is recorded: GetRetirement has the result.
+	RetireVersions(context.Context, *RetireVersionsRequest) (*RetirementReply, error)
+	// CancelRetirement cancels every retirement for the keys in a folder. It also closes the requests, and stops the running retirements,
+	// whose folders overlap that one. It needs the right sign-off or destroy, and no approval. GetRetirement has the result.
+	CancelRetirement(context.Context, *CancelRetirementRequest) (*CancelRetirementReply, error)
+	// GetRetirement reports on a recent retirement or cancellation, or on a request to approve a retirement. It changes nothing.
+	GetRetirement(context.Context, *GetRetirementRequest) (*RetirementReply, error)
 	// GetPublicKey returns the public key of a key version.
 	GetPublicKey(context.Context, *GetPublicKeyRequest) (*PublicKeyReply, error)
 	// SetBudget sets or removes the usage limit of a key. A tighter limit is a restriction and returns as described for ChangeKey. An
@@ -455,6 +504,15 @@ func (UnimplementedKeysServer) SignOff(context.Context, *SignOffRequest) (*SignO
 }
 func (UnimplementedKeysServer) WithdrawSignOff(context.Context, *WithdrawSignOffRequest) (*KeyReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method WithdrawSignOff not implemented")
+}
+func (UnimplementedKeysServer) RetireVersions(context.Context, *RetireVersionsRequest) (*RetirementReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RetireVersions not implemented")
+}
+func (UnimplementedKeysServer) CancelRetirement(context.Context, *CancelRetirementRequest) (*CancelRetirementReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CancelRetirement not implemented")
+}
+func (UnimplementedKeysServer) GetRetirement(context.Context, *GetRetirementRequest) (*RetirementReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetRetirement not implemented")
 }
 func (UnimplementedKeysServer) GetPublicKey(context.Context, *GetPublicKeyRequest) (*PublicKeyReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetPublicKey not implemented")
@@ -708,6 +766,60 @@ func _Keys_WithdrawSignOff_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Keys_RetireVersions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RetireVersionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).RetireVersions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_RetireVersions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).RetireVersions(ctx, req.(*RetireVersionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Keys_CancelRetirement_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CancelRetirementRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).CancelRetirement(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_CancelRetirement_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).CancelRetirement(ctx, req.(*CancelRetirementRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Keys_GetRetirement_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetRetirementRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).GetRetirement(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_GetRetirement_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).GetRetirement(ctx, req.(*GetRetirementRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Keys_GetPublicKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetPublicKeyRequest)
 	if err := dec(in); err != nil {
@@ -956,6 +1068,18 @@ var Keys_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "WithdrawSignOff",
 			Handler:    _Keys_WithdrawSignOff_Handler,
+		},
+		{
+			MethodName: "RetireVersions",
+			Handler:    _Keys_RetireVersions_Handler,
+		},
+		{
+			MethodName: "CancelRetirement",
+			Handler:    _Keys_CancelRetirement_Handler,
+		},
+		{
+			MethodName: "GetRetirement",
+			Handler:    _Keys_GetRetirement_Handler,
 		},
 		{
 			MethodName: "GetPublicKey",
