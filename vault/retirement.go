@@ -29,11 +29,12 @@ func (rt *retirer) published(s *fsm.State) {
 func (rt *retirer) run(ctx context.Context) error {
 	for {
 		for len(rt.plane.State().Cluster().Retirements) > 0 {
+			began, rest := time.Now(), lookForDue // without progress, this node may yet become the leader
 			if rt.continueEach(ctx) {
-				continue
+				rest = min(time.Since(began), lookForDue) // every node applies each step, so leave half of the time to other calls
 			}
 			select {
-			case <-time.After(lookForDue): // this node may become the leader
+			case <-time.After(rest):
 			case <-ctx.Done():
 				return ctx.Err()
 			}
