@@ -84,7 +84,7 @@ misjudge_versions() {
     's/^\tif v\.SignedOff\(\) &&/& planted != "sign-off-ignored" \&\&/'
   edit fsm/fate.go \
     's/^func \(k \*Key\) applyReport\(.*\{$/& if planted == "late-write-ignored" \&\& used.WroteAt != 0 { return }/' \
-    's/^\tcase wasSignedOff && used\.At\.After\(v\.SignOff\.At\)/& \&\& planted != "use-ignored"/' \
+    's/^\tcase wasSignedOff && used\.At\.After\(cmp\.Or\(v\.SignOff\.Since, v\.SignOff\.At\)\)/& \&\& planted != "use-ignored"/' \
     's/^\tcase wasSignedOff && used\.Asked:$/& if planted == "attempt-ignored" { return true }/' \
     's/^func \(x \*execution\) withdrawAllSignOffs\(\) \{$/& if planted == "restore-keeps-sign-offs" { return }/' \
     's/^\tcase (v\.DestroyIfFinished && !s\.Finish)/case planted == "destruction-always-held" || \1/'
