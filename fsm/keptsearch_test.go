@@ -262,7 +262,8 @@ func versionSteps(n fsm.Version) []step {
 		{"cancel", func(w *world) bool {
 			return provided(w.apply(ofSearched(fsm.ActionCancelDestroy, n, "")), func() {
 				w.promise.need(n)
-				w.promise.of(n).named, w.promise.of(n).idle = false, false
+				e := w.promise.of(n)
+				e.named, e.declared, e.idle = false, false, false
 			})
 		}},
 		{"retire if finished", func(w *world) bool { return retire(w, true) }},

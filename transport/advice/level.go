@@ -15,6 +15,7 @@ import (
 var protections = map[uint32]string{
 	6: "a job can destroy a version that callers still need, one officer can get around the approvals for a destruction, and a " +
 		"revoked CA can issue again",
+	7: "key destroy can erase a version that callers use or ask for, unless its class has protect_in_use",
 }
 
 // understoodLevel returns the highest feature level that every node supports, or 0 if no raise is possible now. A raise needs a leader,

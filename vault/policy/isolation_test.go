@@ -283,7 +283,8 @@ func change(reason string, actions ...fsm.Action) func(move) error {
 	return func(m move) error {
 		key := m.key()
 		for _, action := range actions {
-			if err := m.order(fsm.ChangeKey{Name: key, Version: 1, Action: action, Reason: reason}); err != nil {
+			change := fsm.ChangeKey{Name: key, Version: 1, Action: action, Reason: reason, Unneeded: action == fsm.ActionDestroy}
+			if err := m.order(change); err != nil {
 				return err
 			}
 		}

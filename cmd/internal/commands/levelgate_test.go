@@ -72,8 +72,12 @@ func TestALowLevelServesOnlyWhatLeadsToTheRaiseOrStopsAKey(t *testing.T) {
 			for _, line := range gated {
 				run(line, 0, "")
 			}
+			if out := run("status", 0, "key destroy can erase a version"); strings.Contains(out, raiseCommand) {
+				t.Errorf("after the raise to level 6: %s", out)
+			}
+			run("level raise --field feature_level", 0, "7\n")
 			if out := run("status", 0, ""); strings.Contains(out, "level raise") {
-				t.Errorf("after the raise: %s", out)
+				t.Errorf("at the newest level: %s", out)
 			}
 			run("seal --reason test", 0, "")
 		})
