@@ -214,7 +214,7 @@ func (w Who) samePerson(other Who) bool {
 		name, _, _ := strings.Cut(string(w[strings.LastIndexByte(string(w), '/')+1:]), "@")
 		return name
 	}
-	return strings.EqualFold(person(w), person(other))
+	return equalFold(person(w), person(other))
 }
 
 // recorded is the member that somebody with a key is: a custodian of the roster, or the holder of a certificate that is valid.

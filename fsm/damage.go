@@ -79,7 +79,7 @@ func (s *State) checkKey(stored *storedKey, sum uint32) (intact bool) {
 }
 
 // describeKey identifies a key's record in an ErrDamaged message. It quotes the key's name, because the name itself may be corrupted.
-func describeKey(k *storedKey) string { return fmt.Sprintf("that of key %q", k.name) }
+func describeKey(k *storedKey) string { return "that of key " + quote(k.name) }
 
 // checkReplacedKey verifies the checksum of a key's old record before a command replaces it. Any damage would carry over, because the new
 // record is derived from the old one. stored is nil for a new key.

@@ -14,7 +14,7 @@
 //
 //	the machine            machine, execution, rehearse, entry, result, errors, requests, actions, rights, limits
 //	feature levels         level, levelgate, levellist, levelneeds
-//	time and ids           clock, time, uuid
+//	time, ids and text     clock, time, uuid, unicode
 //	the state              state, entities, table, sorted, keyindex, counts, codec, canonical, digest, snapshot, restoration, delta,
 //	                       keytable, storedkey, shortlist, requesttable, usetable, damage, readback
 //	the lifecycle log      event, tree, floor, anchor

@@ -3,7 +3,6 @@ package fsm
 import (
 	"cmp"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 )
 
@@ -133,9 +132,6 @@ func LowercaseMailAddress(address string) string {
 	}
 	return string(lower)
 }
-
-// foldRune maps all cases of a letter to the same rune. Unlike strings.EqualFold, it also folds the Turkish İ and ı.
-func foldRune(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }
 
 // foldName returns the case-insensitive form of a name. Restrictions are looked up by this form, so that they apply in any letter case.
 func foldName(name Who) string { return strings.Map(foldRune, string(name)) }

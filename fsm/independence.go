@@ -92,5 +92,5 @@ func (r Roster) excused() string {
 	if r.Exception == "" {
 		return ""
 	}
-	return fmt.Sprintf(" exception=%q", r.Exception)
+	return " exception=" + quote(r.Exception)
 }

@@ -273,7 +273,8 @@ func (c Issued) record(x *execution, k Key, is Issuer, longest time.Duration) er
 	x.result.Version, x.result.Serial = c.Version, c.Serial
 	x.emit(Event{
 		Subject: ProvenSubject(c.ID()), SubjectID: string(k.ID), Version: c.Version, To: "valid",
-		Detail: fmt.Sprintf("certificate=sha256:%x not_after=%s template=%s names=%q", sha256.Sum256(c.Certificate), stamp(c.NotAfter), c.Template, c.Names),
+		Detail: fmt.Sprintf("certificate=sha256:%x not_after=%s template=%s names=%s",
+			sha256.Sum256(c.Certificate), stamp(c.NotAfter), c.Template, quote(c.Names)),
 	})
 	return nil
 }

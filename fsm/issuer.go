@@ -75,7 +75,7 @@ func (s *State) AdmitsIssuer(url string, id RequestID) Result {
 		return Result{Code: CodeInvalid, Message: fmt.Sprintf("the address must be text of at most %d bytes, without an API token", longest)}
 	}
 	if _, ok := uuidTime(string(id)); id != "" && !ok {
-		return Result{Code: CodeInvalid, Message: fmt.Sprintf("request id %q is not a UUIDv7 in canonical lower-case form", clip(string(id)))}
+		return Result{Code: CodeInvalid, Message: "request id " + quote(clip(string(id))) + " is not a UUIDv7 in canonical lower-case form"}
 	}
 	if len(s.Issuers().All()) >= maxIssuers {
 		return Result{Code: CodeLimit, Message: fmt.Sprintf(tooManyIssuers, maxIssuers)}
@@ -185,8 +185,8 @@ func validTexts(what string, all []string) error {
 
 // told is the template in the lifecycle log.
 func (t Template) told() string {
-	text := fmt.Sprintf("names=%q usages=%q fixed=%q policies=%q wildcards=%t life=%s max_life=%s",
-		t.Names, t.Usages, t.Fixed, t.Policies, t.Wildcards, t.Life, t.MaxLife)
+	text := fmt.Sprintf("names=%s usages=%s fixed=%s policies=%s wildcards=%t life=%s max_life=%s",
+		quote(t.Names), quote(t.Usages), quote(t.Fixed), quote(t.Policies), t.Wildcards, t.Life, t.MaxLife)
 	if t.KeyType != "" {
 		text += " key_type=" + Quoted(t.KeyType)
 	}
@@ -400,7 +400,7 @@ func (c SetIssuer) replay(r *restore) Taken {
 		}
 	}
 	if c.URL != nil && is.URL != "" && *c.URL != is.URL {
-		r.cannot(fmt.Sprintf("its address was changed to %q: do that again (conclave ca publish)", *c.URL))
+		r.cannot(fmt.Sprintf("its address was changed to %s: do that again (conclave ca publish)", quote(*c.URL)))
 	}
 	return r.finish(subject)
 }

@@ -265,7 +265,7 @@ func (x *execution) lockdownsLeft(was, is *Key) string {
 // leftDetail is the end of an event's detail for a change that takes a key out of lockdowns.
 func (x *execution) leftDetail(was, is *Key) string {
 	if left := x.lockdownsLeft(was, is); left != "" {
-		return fmt.Sprintf(" left_lockdown=%q", left)
+		return " left_lockdown=" + quote(left)
 	}
 	return ""
 }

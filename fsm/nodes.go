@@ -196,7 +196,7 @@ func (c MoveNode) apply(x *execution) error {
 	n.ClusterAddr, n.APIAddr = c.ClusterAddr, c.APIAddr
 	detail := ""
 	if c.Datacenter != "" {
-		n.Datacenter, detail = c.Datacenter, fmt.Sprintf("datacenter=%q", c.Datacenter)
+		n.Datacenter, detail = c.Datacenter, "datacenter="+quote(c.Datacenter)
 	}
 	if err := validNode(n); err != nil {
 		return err
@@ -236,9 +236,10 @@ func (c DescribeDevice) apply(x *execution) error {
 	from := n.Device
 	n.Device = c.Device
 	x.state.nodes.Set(n.ID, &n)
-	detail := fmt.Sprintf("gained=%q lost=%q", without(n.Device.Algorithms, from.Algorithms), without(from.Algorithms, n.Device.Algorithms))
+	detail := fmt.Sprintf("gained=%s lost=%s",
+		quote(without(n.Device.Algorithms, from.Algorithms)), quote(without(from.Algorithms, n.Device.Algorithms)))
 	if n.Device.Software != from.Software {
-		detail += fmt.Sprintf(" software=%q", n.Device.Software)
+		detail += " software=" + quote(n.Device.Software)
 	}
 	x.emit(Event{Subject: nodeSubject(n.ID), From: from.name(), To: n.Device.name(), Detail: detail})
 	return nil
@@ -327,7 +328,7 @@ func (n Node) add(x *execution, token string) {
 	n.JoinedAt, n.UnsealedBoot, n.UnsealedAt, n.DrainedAt, n.RemovedAt = x.state.now, "", 0, 0, 0
 	n.Generation, n.OpenedAt, n.LastDrain, n.Restart, n.Anchor = 0, 0, 0, nil, Anchor{}
 	n.Device = n.Device.sorted()
-	detail := fmt.Sprintf("hsm=%q hardware_safe=%t datacenter=%q", n.Device.HSM, n.Device.HardwareSafe, n.Datacenter)
+	detail := fmt.Sprintf("hsm=%s hardware_safe=%t datacenter=%s", quote(n.Device.HSM), n.Device.HardwareSafe, quote(n.Datacenter))
 	if n.Witness {
 		n.DrainedAt, detail = x.index, detail+" witness=true"
 		x.state.drained++

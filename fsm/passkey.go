@@ -143,7 +143,8 @@ func (c AddPasskey) apply(x *execution) error {
 	}
 	p.At = x.state.now
 	x.state.passkeys.Set(p.ID(), &p)
-	detail := fmt.Sprintf("who=%s name=%q groups=%s address=%s key=%x", Quoted(p.Holder.Who), p.Name, joined(p.Groups), p.Address, p.Key)
+	detail := fmt.Sprintf("who=%s name=%s groups=%s address=%s key=%x",
+		Quoted(p.Holder.Who), quote(p.Name), joined(p.Groups), p.Address, p.Key)
 	x.emit(Event{Subject: p.subject(), SubjectID: p.ID(), To: "valid", Detail: detail})
 	return nil
 }

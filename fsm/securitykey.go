@@ -60,7 +60,8 @@ func (c AddSecurityKey) apply(x *execution) error {
 	k.Index, k.At = x.index, x.state.now
 	f.Keys, f.Since = append(slices.Clone(f.Keys), k), cmp.Or(f.Since, x.index)
 	x.state.factors.Set(f.Holder, &f)
-	x.emit(Event{Subject: identitySubject(f.Holder), To: "enrolled", Detail: fmt.Sprintf("name=%q host=%q credential=%s", k.Name, k.Host, x.entry.Credential.Serial)})
+	detail := fmt.Sprintf("name=%s host=%s credential=%s", quote(k.Name), quote(k.Host), x.entry.Credential.Serial)
+	x.emit(Event{Subject: identitySubject(f.Holder), To: "enrolled", Detail: detail})
 	return nil
 }
 
@@ -94,6 +95,7 @@ func (c VerifySecurityKey) apply(x *execution) error {
 	f.Keys[i].Count, f.Answered = c.Count, c.Challenge
 	f.show(x)
 	x.state.factors.Set(f.Holder, &f)
-	x.emit(Event{Subject: identitySubject(f.Holder), To: "verified", Detail: fmt.Sprintf("name=%q credential=%s", f.Keys[i].Name, x.entry.Credential.Serial)})
+	detail := fmt.Sprintf("name=%s credential=%s", quote(f.Keys[i].Name), x.entry.Credential.Serial)
+	x.emit(Event{Subject: identitySubject(f.Holder), To: "verified", Detail: detail})
 	return nil
 }

@@ -189,7 +189,7 @@ func (c OpenSession) apply(x *execution) error {
 	if x.alone {
 		who, _ := c.person(x.state)
 		c.remember(x, who)
-		x.emit(Event{Subject: identitySubject(who.ID), Detail: fmt.Sprintf("subject=%q", c.Subject)})
+		x.emit(Event{Subject: identitySubject(who.ID), Detail: "subject=" + quote(c.Subject)})
 		return nil
 	}
 	a := x.state.Foreign().Authority(c.Provider)
@@ -240,8 +240,8 @@ func (c OpenSession) apply(x *execution) error {
 		Token: &Token{Terms: warrant.Terms{TTL: a.MaxLife}, Expires: end, Session: c.Session},
 	}
 	x.state.certificates.Set(session.Serial, &session)
-	detail := fmt.Sprintf("name=%s subject=%q groups=%s factor=%t not_after=%s",
-		Quoted(session.Name), c.Subject, quotedList(c.Session.Groups), c.Session.FactorUntil.After(x.state.now), end)
+	detail := fmt.Sprintf("name=%s subject=%s groups=%s factor=%t not_after=%s",
+		Quoted(session.Name), quote(c.Subject), quotedList(c.Session.Groups), c.Session.FactorUntil.After(x.state.now), end)
 	if limit != end {
 		detail += fmt.Sprintf(" renewable_until=%s", limit)
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"reflect"
 	"regexp"
-	"strconv"
 	"strings"
 	"time"
 
@@ -124,11 +123,11 @@ func FormatValue(value Value) string {
 		}
 		return text.String()
 	case Quotation:
-		return strconv.Quote(FormatValue(v.Of))
+		return quote(FormatValue(v.Of))
 	case Lifetime:
 		return time.Duration(v).String() + " after it is issued"
 	case Label:
-		return fmt.Sprintf("%s=%q", v.Name, v.Value)
+		return v.Name + "=" + quote(v.Value)
 	case Approval:
 		return v.Operation + ": " + v.Quota()
 	case interface{ word() string }:

@@ -34,7 +34,7 @@ func (r *WalletRules) WhyLooser(was *WalletRules, f Family) string {
 	}
 	for _, m := range r.Messages {
 		if !was.allowsMessage(m) {
-			return fmt.Sprintf(causeNewMessages+"%q are new", clip(m))
+			return causeNewMessages + quote(clip(m)) + " are new"
 		}
 	}
 	for i := range r.Chains {
