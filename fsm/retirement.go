@@ -126,6 +126,8 @@ func (c RetireVersions) check(x *execution) error {
 	case c.ReplacedBefore.After(now):
 		return invalid("a retirement covers only versions that are replaced already, and %s is in the future: the cluster's time is %s",
 			stamp(c.ReplacedBefore), stamp(now))
+	case c.DestroyFrom.Before(now.Add(-day - RequestLife)): // today's date must still be valid when its request is executed
+		return invalid("the date of the destruction, %s, is in the past: the cluster's time is %s", stamp(c.DestroyFrom), stamp(now))
 	case c.DestroyFrom.After(now.Add(MaxDestroyWait)):
 		return invalid("a destruction can be planned at most %s ahead, not for %s", MaxDestroyWait, stamp(c.DestroyFrom))
 	case len(c.Algorithms) > maxRetiredAlgorithms || slices.ContainsFunc(c.Algorithms, malformed):

@@ -119,7 +119,8 @@ func TestACallSinceTheRequestCancelsTheRetirementOfThatVersion(t *testing.T) {
 	f.call("f/late", whileOpen)
 	f.live(10)
 	f.call("f/after", f.clock)
-	f.live(90)
+	f.retire() // the next run of the same job
+	f.live(91)
 	f.wantFirstVersions(fsm.StateDestroying, "f/before")
 	f.wantFirstVersions(fsm.StateActive, "f/waiting", "f/late", "f/kept", "f/after")
 }
@@ -321,6 +322,7 @@ func TestAMalformedRetirementOpensNoRequest(t *testing.T) {
 	for says, change := range map[string]func(*fsm.RetireVersions){
 		"is in the future":  func(c *fsm.RetireVersions) { c.ReplacedBefore = f.clock.Add(time.Hour) },
 		"the earliest date": func(c *fsm.RetireVersions) { c.DestroyFrom = 0 },
+		"is in the past":    func(c *fsm.RetireVersions) { c.DestroyFrom = f.clock.Add(-3 * aDay) },
 		"ahead":             func(c *fsm.RetireVersions) { c.DestroyFrom = f.clock.Add(2 * fsm.MaxDestroyWait) },
 		"is not a folder":   func(c *fsm.RetireVersions) { c.Folder = "" },
 		"each by its name":  func(c *fsm.RetireVersions) { c.Algorithms = []string{"a b"} },

@@ -48,8 +48,8 @@ func (s Schedule) NextRetirementStep(r Retirement, now Time, permits func(*Key) 
 		}
 		scanned++
 		c.Through = k.Name
-		switch covered, _ := s.RetirementCovers(r, k, now); {
-		case len(covered) == 0:
+		switch covered, skipped := s.RetirementCovers(r, k, now); {
+		case len(covered) == 0 && len(s.calledMeanwhile(k, skipped)) == 0:
 			continue
 		case permits(k):
 			c.Permitted = append(c.Permitted, k.Name)
@@ -88,6 +88,15 @@ func (c ContinueRetirement) apply(x *execution) error {
 	return nil
 }
 
+// calledMeanwhile returns the skipped versions that were called since the retirement was requested, and that are not kept yet. Such a call
+// counts as much as one after the sign-off. Otherwise the next run of the same command would take the version.
+func (s Schedule) calledMeanwhile(k *Key, skipped []Skipped) []Skipped {
+	return slices.DeleteFunc(slices.Clone(skipped), func(why Skipped) bool {
+		v := k.VersionRecord(why.Version)
+		return !why.Cause.IsClientCall() || s.Kept(k, v) != nil || v.State == StateDestroyScheduled
+	})
+}
+
 // applyTo changes the versions of one key, and returns their number. It opens no barrier, because it stops no use. A node that has yet to
 // apply it reports a use with its time, which contradicts the sign-off all the same.
 func (r Retirement) applyTo(x *execution, name KeyName, permitted bool) uint64 {
@@ -95,7 +104,10 @@ func (r Retirement) applyTo(x *execution, name KeyName, permitted bool) uint64 {
 	if !found || (!permitted && !r.Cancels) {
 		return 0
 	}
-	covered, _ := x.state.Schedule().RetirementCovers(r, &k, x.state.now)
+	covered, skipped := x.state.Schedule().RetirementCovers(r, &k, x.state.now)
+	for _, called := range x.state.Schedule().calledMeanwhile(&k, skipped) {
+		k.keep(x, called.Version, Keep{Cause: called.Cause, At: called.At}, "it was called while its folder's retirement waited for approval")
+	}
 	if r.Cancels {
 		for _, n := range covered {
 			r.recall(x, name, n, permitted)

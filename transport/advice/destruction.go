@@ -65,7 +65,11 @@ func HoldCause(v *vaultpb.KeyVersion) string {
 	if named := v.GetFate().GetHeldByCaller(); named != "" {
 		caller = actorName(named)
 	}
-	switch cause := fsm.FateCause(v.GetDestructionHeldFor()); {
+	cause := fsm.FateCause(v.GetDestructionHeldFor())
+	if kept := fsm.FateCause(v.GetFinish().GetKeptFor()); cause == fsm.BecauseUnfinished && kept.IsClientCall() {
+		cause = kept // the call has withdrawn the sign-off on which the destruction depended
+	}
+	switch {
 	case cause == fsm.BecauseAsked:
 		return caller + " asked for it"
 	case cause == fsm.BecauseUsed:

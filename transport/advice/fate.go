@@ -187,11 +187,12 @@ func NameKeepers[V Fated](ctx context.Context, c History, key string, versions [
 var keepingActions = []fsm.Action{fsm.ActionCancelDestroy, fsm.ActionWithdrawSignOff, "key.keep"}
 
 // ReleaseCommand returns the command with which a person lets a kept version go.
-func ReleaseCommand(key string, version uint32, replaced bool) string {
-	if replaced {
-		return signOffByName(key, version)
+func ReleaseCommand(k *fsm.Key, v *fsm.KeyVersion) string {
+	// Only a replaced version can be signed off, and a sign-off gives no new date to a destruction that did not depend on one.
+	if v.Version < k.Primary && (v.State != fsm.StateDestroyScheduled || v.DestroyIfFinished) {
+		return signOffByName(string(k.Name), uint32(v.Version))
 	}
-	return suggest.Command("conclave key destroy %s --version %d", key, version) // only a replaced version can be signed off
+	return suggest.Command("conclave key destroy %s --version %d --unneeded", k.Name, v.Version)
 }
 
 // ClassDestroys begins each warning about a class with auto_destroy.

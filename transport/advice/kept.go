@@ -75,7 +75,7 @@ func UndecidedVersions(k *vaultpb.Key) (all []string) {
 		}
 		line := fmt.Sprintf("warning: version %d: %s; confirm that it stays (%s)", v.GetVersion(), Kept(v.GetFinish()), confirm)
 		if v.GetVersion() < k.GetPrimaryVersion() { // no other version can be signed off
-			line += ", or state that no data needs it (" + signOffByName(k.GetName(), v.GetVersion()) + ")"
+			line += ", or state that no data needs it (" + cmp.Or(v.GetFate().GetCommand(), signOffByName(k.GetName(), v.GetVersion())) + ")"
 		}
 		all = append(all, line)
 	}

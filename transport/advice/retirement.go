@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/quote"
@@ -80,7 +81,11 @@ func retirementDates(r *vaultpb.RetirementReport) string {
 	if last != first {
 		destroyed = first + " to " + last
 	}
-	return "unusable from " + plain.Day(r.GetStopsFrom().AsTime()) + ", destroyed " + destroyed
+	stops := "from " + plain.Day(r.GetStopsFrom().AsTime())
+	if time.Until(r.GetStopsFrom().AsTime()) < time.Hour {
+		stops = "AT ONCE"
+	}
+	return "unusable " + stops + ", destroyed " + destroyed
 }
 
 func recentUses(used []*vaultpb.RetiredVersion) []RetirementFact {

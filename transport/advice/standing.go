@@ -106,10 +106,13 @@ func goesOn(f fsm.Fate) string {
 
 // heldStanding is for a version that is scheduled for destruction, and will not be destroyed on any date.
 func heldStanding(v *fsm.KeyVersion) string {
-	if v.Held != nil {
-		return "destruction held for an officer (" + string(v.Held.Cause) + ")"
+	switch {
+	case v.Held == nil:
+		return "destruction held"
+	case v.Held.Cause == fsm.BecauseUnfinished: // it stands for several causes, which HoldCause tells apart
+		return "destruction held for an officer"
 	}
-	return "destruction held"
+	return "destruction held for an officer (" + string(v.Held.Cause) + ")"
 }
 
 // usableStanding is for an active or a deactivated version that nothing else restricts.

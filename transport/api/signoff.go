@@ -86,7 +86,7 @@ func fateToPB(f fsm.Fate, k *fsm.Key, version fsm.Version) *vaultpb.VersionFate 
 	case !f.DestroyAt.IsZero():
 		pb.Kind = advice.FateDated
 	case f.Kept != nil:
-		pb.Kind, pb.Command = advice.FateKept, advice.ReleaseCommand(string(k.Name), uint32(version), version < k.Primary)
+		pb.Kind, pb.Command = advice.FateKept, advice.ReleaseCommand(k, k.VersionRecord(version))
 	case f.WaitsFor == "":
 		return nil
 	default:

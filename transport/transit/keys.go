@@ -453,6 +453,8 @@ func (r catalog) refuseInUse(ctx context.Context, version uint32) error {
 func (r catalog) deleteKey(ctx context.Context) (any, error) {
 	k, err := r.getKey(ctx)
 	switch {
+	case err == nil && deleted(k) && len(advice.HeldDestructions(k)) > 0: // a client that retries must not end the hold
+		return nil, kind.New(kind.KeyState, "the key is not being deleted: "+strings.Join(advice.HeldDestructions(k), "; "), nil)
 	case err != nil || deleted(k):
 		return nil, inForce(k, err)
 	case !labelled(k, deletionLabel):

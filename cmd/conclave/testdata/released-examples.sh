@@ -7,6 +7,7 @@ conclave level show
 conclave level raise
 
 # docs/guides/manage-keys.md
+conclave class create pci --from standard --rotate-every 90d --originator-period 1y --protect-in-use 90d --mfa --usage-log forwarded
 conclave class create cards --from standard --rotate-every 90d --originator-period 1y --protect-in-use 90d --algorithm aes-256-gcm
 conclave class update cards --min-destroy-wait 30d --dry-run
 conclave key create pan --algorithm aes-256-gcm --class cards --description "card numbers"

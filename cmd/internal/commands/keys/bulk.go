@@ -263,7 +263,7 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 		cli.Required(c, "reason")
 	case "sign-off":
 		f.Var(cli.Instant{Into: &replacedBefore}, "replaced-before",
-			"the `time` at which the re-encryption began, in RFC 3339 or as a duration ago: sign off the versions that were old by then")
+			"the `time` at which the re-encryption began, as a date, RFC 3339 or a duration ago: sign off the versions that were old by then")
 		f.Uint32Var(&todo.Below, "below", 0, "sign off the versions below this `version` of every key")
 		f.StringVar(&todo.Reason, "reason", "", "reason to record in the log")
 		folder := folderOrder{env: e, query: query, replacedBefore: &replacedBefore, reason: &todo.Reason, dryRun: &dryRun}

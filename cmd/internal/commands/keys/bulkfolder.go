@@ -3,6 +3,7 @@ package keys
 import (
 	"context"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -120,7 +121,8 @@ func (o *folderOrder) retire(ctx context.Context, c *client.Client) error {
 		if err := o.checkFolderHasKeys(ctx, c); err != nil {
 			return err
 		}
-		e.Say("no version in %s is left to retire, so nothing was done", req.GetFolder())
+		e.Say("no version in %s that was replaced before %s is left to retire, so nothing was done",
+			req.GetFolder(), plain.Date(req.GetReplacedBefore().AsTime()))
 		return e.PrintText(plan, impact.RetirementText(e, plan))
 	}
 	if *o.dryRun {
@@ -139,7 +141,7 @@ func (o *folderOrder) retire(ctx context.Context, c *client.Client) error {
 	}
 	begun, err := c.RetireVersions(ctx, req)
 	if err != nil {
-		return err
+		return withoutAdviceToRepeat(err)
 	}
 	result, err := impact.AwaitRetirement(ctx, e, c, &vaultpb.GetRetirementRequest{Id: begun.GetId()})
 	if err != nil {
@@ -151,6 +153,19 @@ func (o *folderOrder) retire(ctx context.Context, c *client.Client) error {
 		return err
 	}
 	return impact.CheckNotStopped(result)
+}
+
+// withoutAdviceToRepeat changes the hint of a command that waits for approval. A repeated command would have other times, if they are
+// relative.
+func withoutAdviceToRepeat(err error) error {
+	metadata := maps.Clone(kind.Metadata(err))
+	id := metadata[kind.MetaRequest]
+	if id == "" {
+		return err
+	}
+	metadata[kind.MetaTry] = fmt.Sprintf("ask an approver to run: %s; then run: %s",
+		suggest.Command("conclave request approve %s", id), suggest.Command("conclave request wait %s", id))
+	return kind.New(kind.Of(err), kind.Received(err).Error(), metadata)
 }
 
 // checkFolderHasKeys tells a mistyped folder from one in which there is nothing to do.
