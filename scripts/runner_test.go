@@ -32,7 +32,7 @@ func newSandbox(t *testing.T) sandbox {
 		s.add(t, "scripts/"+name, string(text))
 	}
 	for name, text := range map[string]string{
-		"go.mod":                   "module example.com/m\n\ngo 1.26\n",
+		"go.mod":                   "module example.com/m\n\ngo 1.27\n",
 		"program/main.go":          "package main\n\nimport _ \"example.com/m/lib\"\n",
 		"lib/lib.go":               "package lib\n",
 		"lib/lib_test.go":          "package lib\n",

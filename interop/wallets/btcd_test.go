@@ -7,14 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	btcaddress "github.com/btcsuite/btcd/address/v2"
 	"github.com/btcsuite/btcd/btcec/v2"
 	"github.com/btcsuite/btcd/btcec/v2/schnorr"
-	"github.com/btcsuite/btcd/btcutil"
-	"github.com/btcsuite/btcd/btcutil/hdkeychain"
-	"github.com/btcsuite/btcd/btcutil/psbt"
-	"github.com/btcsuite/btcd/chaincfg"
-	"github.com/btcsuite/btcd/txscript"
-	"github.com/btcsuite/btcd/wire"
+	"github.com/btcsuite/btcd/btcutil/v2/hdkeychain"
+	"github.com/btcsuite/btcd/chaincfg/v2"
+	"github.com/btcsuite/btcd/psbt/v2"
+	"github.com/btcsuite/btcd/txscript/v2"
+	"github.com/btcsuite/btcd/wire/v2"
 )
 
 const (
@@ -28,7 +28,7 @@ chains:
 )
 
 func scriptOf(address string) []byte {
-	return must(txscript.PayToAddrScript(must(btcutil.DecodeAddress(address, &chaincfg.MainNetParams))))
+	return must(txscript.PayToAddrScript(must(btcaddress.DecodeAddress(address, &chaincfg.MainNetParams))))
 }
 
 // funding is an invented transaction that pays 0.4 bitcoin to each address.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/btcsuite/btcd/btcutil/hdkeychain"
+	"github.com/btcsuite/btcd/btcutil/v2/hdkeychain"
 	"github.com/ethereum/go-ethereum/crypto"
 
 	"github.com/conclave-vault/conclave/cmd/manual/manualtest"

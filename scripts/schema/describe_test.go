@@ -234,6 +234,9 @@ func (s schema) shape(t types.Type) string {
 }
 
 func (s schema) named(t *types.Named) string {
+	if t.String() == "encoding/json/jsontext.Value" { // releases recorded it under the name that is now its alias
+		return "encoding/json.RawMessage"
+	}
 	if t.Obj().Pkg() == nil || !strings.HasPrefix(t.Obj().Pkg().Path(), module) {
 		return t.String()
 	}

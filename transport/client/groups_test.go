@@ -10,10 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/btcsuite/btcd/btcutil"
-	"github.com/btcsuite/btcd/chaincfg"
-	"github.com/btcsuite/btcd/txscript"
-	"github.com/btcsuite/btcd/wire"
+	btcaddress "github.com/btcsuite/btcd/address/v2"
+	"github.com/btcsuite/btcd/btcutil/v2"
+	"github.com/btcsuite/btcd/chaincfg/v2"
+	"github.com/btcsuite/btcd/txscript/v2"
+	"github.com/btcsuite/btcd/wire/v2"
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -236,7 +237,7 @@ func TestWalletsSignEthereum(t *testing.T) {
 func TestWalletsSignAPSBT(t *testing.T) {
 	c := transporttest.Start(t).Client(nil)
 	address := valueOf(c.CreateWallet(t.Context(), hotWallet("bitcoin", "BTC", 0))).GetWallet().GetAddress()
-	own := valueOf(txscript.PayToAddrScript(valueOf(btcutil.DecodeAddress(address, &chaincfg.MainNetParams))))
+	own := valueOf(txscript.PayToAddrScript(valueOf(btcaddress.DecodeAddress(address, &chaincfg.MainNetParams))))
 	funding := &wire.MsgTx{Version: 2, TxIn: []*wire.TxIn{{}}, TxOut: []*wire.TxOut{{Value: 60_000, PkScript: own}}}
 	payment := &wire.MsgTx{
 		Version: 2, TxIn: []*wire.TxIn{{PreviousOutPoint: wire.OutPoint{Hash: funding.TxHash()}}},

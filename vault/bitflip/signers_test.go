@@ -12,14 +12,14 @@ import (
 	"testing"
 	"time"
 
+	btcaddress "github.com/btcsuite/btcd/address/v2"
+	"github.com/btcsuite/btcd/address/v2/base58"
 	"github.com/btcsuite/btcd/btcec/v2/ecdsa"
 	"github.com/btcsuite/btcd/btcec/v2/schnorr"
-	"github.com/btcsuite/btcd/btcutil"
-	"github.com/btcsuite/btcd/btcutil/base58"
-	"github.com/btcsuite/btcd/btcutil/hdkeychain"
-	"github.com/btcsuite/btcd/chaincfg"
-	"github.com/btcsuite/btcd/txscript"
-	"github.com/btcsuite/btcd/wire"
+	"github.com/btcsuite/btcd/btcutil/v2/hdkeychain"
+	"github.com/btcsuite/btcd/chaincfg/v2"
+	"github.com/btcsuite/btcd/txscript/v2"
+	"github.com/btcsuite/btcd/wire/v2"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -99,7 +99,7 @@ func paySolana(_ *testing.T, address string, number int) wallet.Request {
 // payBitcoin spends a coin of the first address, whose path is 0/0.
 func payBitcoin(t *testing.T, address string, number int) wallet.Request {
 	t.Helper()
-	decoded, err := btcutil.DecodeAddress(address, &chaincfg.MainNetParams)
+	decoded, err := btcaddress.DecodeAddress(address, &chaincfg.MainNetParams)
 	noError(t, err)
 	script, err := txscript.PayToAddrScript(decoded)
 	noError(t, err)

@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/btcsuite/btcd/btcutil"
-	"github.com/btcsuite/btcd/btcutil/base58"
-	"github.com/btcsuite/btcd/chaincfg"
-	"github.com/btcsuite/btcd/txscript"
-	"github.com/btcsuite/btcd/wire"
+	btcaddress "github.com/btcsuite/btcd/address/v2"
+	"github.com/btcsuite/btcd/address/v2/base58"
+	"github.com/btcsuite/btcd/chaincfg/v2"
+	"github.com/btcsuite/btcd/txscript/v2"
+	"github.com/btcsuite/btcd/wire/v2"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -90,7 +90,7 @@ func (h hotWallet) ethereum(d draft) []byte {
 
 func (h hotWallet) bitcoin(d draft) []byte {
 	output := func(amount int64, to string) *wire.TxOut {
-		address, err := btcutil.DecodeAddress(to, &chaincfg.MainNetParams)
+		address, err := btcaddress.DecodeAddress(to, &chaincfg.MainNetParams)
 		noError(h.t, err)
 		script, err := txscript.PayToAddrScript(address)
 		noError(h.t, err)

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/btcsuite/btcd/btcutil"
-	"github.com/btcsuite/btcd/chaincfg"
-	"github.com/btcsuite/btcd/txscript"
-	"github.com/btcsuite/btcd/wire"
+	btcaddress "github.com/btcsuite/btcd/address/v2"
+	"github.com/btcsuite/btcd/chaincfg/v2"
+	"github.com/btcsuite/btcd/txscript/v2"
+	"github.com/btcsuite/btcd/wire/v2"
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -58,7 +58,7 @@ func (a keyedAccount) psbt(outputs ...output) []byte {
 		if o.path != nil {
 			o.address = must(a.address(fmt.Sprintf("%d/%d", o.path[0], o.path[1]))).Address
 		}
-		return must(txscript.PayToAddrScript(must(btcutil.DecodeAddress(o.address, &chaincfg.MainNetParams))))
+		return must(txscript.PayToAddrScript(must(btcaddress.DecodeAddress(o.address, &chaincfg.MainNetParams))))
 	}
 	b := bytes.NewBufferString("psbt\xff")
 	entry := func(key, value []byte) {

@@ -20,7 +20,7 @@ import (
 
 	"filippo.io/age"
 	"filippo.io/age/armor"
-	"github.com/btcsuite/btcd/btcutil/bech32"
+	"github.com/btcsuite/btcd/address/v2/bech32"
 	"github.com/cosmos/go-bip39"
 	encoding "golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"

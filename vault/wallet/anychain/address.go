@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/btcsuite/btcd/btcutil/base58"
-	"github.com/btcsuite/btcd/btcutil/bech32"
+	"github.com/btcsuite/btcd/address/v2/base58"
+	"github.com/btcsuite/btcd/address/v2/bech32"
 	"golang.org/x/crypto/sha3"
 
 	"github.com/conclave-vault/conclave/vault/wallet/bitcoin"

@@ -4,11 +4,11 @@ import (
 	"crypto/sha256"
 	"strings"
 
+	btcaddress "github.com/btcsuite/btcd/address/v2"
+	"github.com/btcsuite/btcd/address/v2/bech32"
 	"github.com/btcsuite/btcd/btcec/v2/schnorr"
-	"github.com/btcsuite/btcd/btcutil"
-	"github.com/btcsuite/btcd/btcutil/bech32"
-	"github.com/btcsuite/btcd/chaincfg"
-	"github.com/btcsuite/btcd/txscript"
+	"github.com/btcsuite/btcd/chaincfg/v2"
+	"github.com/btcsuite/btcd/txscript/v2"
 
 	"github.com/conclave-vault/conclave/vault/wallet/hd"
 )
@@ -95,7 +95,7 @@ func (n Network) scriptOf(text string) (script []byte) {
 		if program, err := bech32.ConvertBits(data[1:], 5, 8, false); err == nil {
 			script, _ = txscript.NewScriptBuilder().AddInt64(int64(data[0])).AddData(program).Script()
 		}
-	} else if decoded, err := btcutil.DecodeAddress(text, networks[n]); err == nil {
+	} else if decoded, err := btcaddress.DecodeAddress(text, networks[n]); err == nil {
 		script, _ = txscript.PayToAddrScript(decoded)
 	}
 	return script
@@ -157,5 +157,5 @@ func (w Wallet) script(c hd.Child) []byte {
 	if w.Script == Taproot {
 		return append([]byte{txscript.OP_1, txscript.OP_DATA_32}, schnorr.SerializePubKey(txscript.ComputeTaprootKeyNoScript(c.PublicKey))...)
 	}
-	return append([]byte{txscript.OP_0, txscript.OP_DATA_20}, btcutil.Hash160(c.PublicKey.SerializeCompressed())...)
+	return append([]byte{txscript.OP_0, txscript.OP_DATA_20}, btcaddress.Hash160(c.PublicKey.SerializeCompressed())...)
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/btcsuite/btcd/btcutil/hdkeychain"
-	"github.com/btcsuite/btcd/chaincfg"
+	"github.com/btcsuite/btcd/btcutil/v2/hdkeychain"
+	"github.com/btcsuite/btcd/chaincfg/v2"
 
 	"github.com/conclave-vault/conclave/vault/wallet/chain"
 	"github.com/conclave-vault/conclave/vault/wallet/hd"

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/btcsuite/btcd/txscript"
-	"github.com/btcsuite/btcd/wire"
+	"github.com/btcsuite/btcd/txscript/v2"
+	"github.com/btcsuite/btcd/wire/v2"
 )
 
 // The key types of BIP-370, which spreads the transaction over the sections.

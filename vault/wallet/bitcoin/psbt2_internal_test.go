@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/btcsuite/btcd/wire"
+	"github.com/btcsuite/btcd/wire/v2"
 )
 
 func (s *section) put(kind byte, value ...byte) { *s = s.with(entry{[]byte{kind}, value}) }

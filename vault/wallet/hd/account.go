@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/btcsuite/btcd/btcutil/hdkeychain"
+	"github.com/btcsuite/btcd/btcutil/v2/hdkeychain"
 	"github.com/decred/dcrd/dcrec/secp256k1/v4"
 
 	"github.com/conclave-vault/conclave/hsm"

@@ -8,7 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/btcsuite/btcd/btcutil"
+	btcaddress "github.com/btcsuite/btcd/address/v2"
 	"github.com/cosmos/go-bip39"
 	"github.com/decred/dcrd/dcrec/secp256k1/v4"
 	"golang.org/x/crypto/pbkdf2"
@@ -65,7 +65,7 @@ func deriveAccount(key *k256.PrivateKey, chainCode [32]byte, at origin, steps Pa
 }
 
 func fingerprint(key *k256.PrivateKey) [4]byte {
-	return [4]byte(btcutil.Hash160(key.CompressedPublicKey()))
+	return [4]byte(btcaddress.Hash160(key.CompressedPublicKey()))
 }
 
 // Seed checks an English BIP-39 phrase and returns its seed, from which every curve derives its master key. The caller wipes it.

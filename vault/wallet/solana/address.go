@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"filippo.io/edwards25519"
-	"github.com/btcsuite/btcd/btcutil/base58"
+	"github.com/btcsuite/btcd/address/v2/base58"
 )
 
 // address is an Ed25519 public key, or an account that is derived for a program.

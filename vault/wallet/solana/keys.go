@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/btcsuite/btcd/btcutil/base58"
+	"github.com/btcsuite/btcd/address/v2/base58"
 
 	"github.com/conclave-vault/conclave/vault/wallet/chain"
 	"github.com/conclave-vault/conclave/vault/wallet/hd"

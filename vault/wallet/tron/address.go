@@ -4,7 +4,7 @@ import (
 	"encoding/hex"
 	"fmt"
 
-	"github.com/btcsuite/btcd/btcutil/base58"
+	"github.com/btcsuite/btcd/address/v2/base58"
 	"golang.org/x/crypto/sha3"
 
 	"github.com/conclave-vault/conclave/vault/wallet/hd"
