@@ -30,10 +30,10 @@ require (
 	github.com/google/go-tpm v0.9.8
 	github.com/google/jsonschema-go v0.4.4
 	github.com/google/uuid v1.6.0
-	github.com/grpc-ecosystem/grpc-gateway/v2 v2.35.0
+	github.com/grpc-ecosystem/grpc-gateway/v2 v2.34.0
 	github.com/hashicorp/go-hclog v1.6.3
 	github.com/hashicorp/golang-lru/v2 v2.0.7
-	github.com/hashicorp/memberlist v0.6.0
+	github.com/hashicorp/memberlist v0.6.0 // v0.7 needs a go-metrics that raft v1.7.3 cannot use
 	github.com/hashicorp/raft v1.7.3
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/miekg/pkcs11 v1.1.2
@@ -69,7 +69,7 @@ require (
 	golang.org/x/time v0.16.0
 	google.golang.org/genproto/googleapis/api v0.0.0-20261221170044-6871568f69e5
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20261221170044-6871568f69e5
-	google.golang.org/grpc v1.86.0
+	google.golang.org/grpc v1.85.1 // v1.86 defeats the last check of a result: see CONTRIBUTING.md
 	google.golang.org/protobuf v1.36.12
 	k8s.io/kms v0.38.0
 	pgregory.net/rapid v1.3.0

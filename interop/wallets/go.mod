@@ -16,7 +16,7 @@ require (
 	github.com/gagliardetto/solana-go v1.26.0
 	go.etcd.io/bbolt v1.5.1
 	golang.org/x/sync v0.25.0
-	google.golang.org/grpc v1.86.0
+	google.golang.org/grpc v1.85.1
 	pgregory.net/rapid v1.3.0
 )
 
