@@ -102,7 +102,6 @@ func conversions() map[string]conversion {
 				"ChangedIndex": internal,
 				"WrittenAt":    "its dependants have it", "DestroyIfFinished": internal, "Spared": internal,
 				"Kept": "finish has it, if it holds in the key's class", "NamedAt": internal, "DestroyUnlessKept": internal,
-				"DestroyUnlessAsked": "the fate says whether a call holds", "Objection": internal, "DeclaredUnneeded": internal,
 				"DestroyUnlessAsked": "the fate says whether a call holds", "Objection": internal, "DeclaredUnneeded": "the log has it",
 				"PublishFor": "the steps say what follows", "IssuedUntil": "likewise", "NotBefore": "likewise",
 				"Before": internal, "PublicKey": "GetPublicKey shows it", "Blob": secret, "MAC": secret,

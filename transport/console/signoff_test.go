@@ -263,5 +263,5 @@ func TestAnApproverReadsWhatARetirementDestroys(t *testing.T) {
 	now := timestamppb.New(time.Now().Truncate(time.Second))
 	_, err := admin.RetireVersions(t.Context(), &vaultpb.RetireVersionsRequest{Folder: "pay", ReplacedBefore: now, DestroyFrom: now})
 	tara.get("request?id="+kind.Metadata(err)[kind.MetaRequest]).says("Destroy the old versions of the keys in pay/", "1 version of 1 key",
-		"version 1 of pay/k", "unusable from", "sees every write", "!Caller")
+		"version 1 of pay/k", "unusable AT ONCE", "sees every write", "!Caller")
 }

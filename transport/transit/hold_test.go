@@ -36,6 +36,7 @@ func TestADeletedKeyIsHeldByAUseOnly(t *testing.T) {
 		key, owner := fsm.KeyName("shop/"+name), w.Node("n1").Replica.State().KeyRecord(fsm.KeyName("shop/"+name)).Owner.Name()
 		w.WantDated(key, 0)
 		put(400, test.use+"/"+name, "{"+input+"}")
+		w.WantHeld(key, 0, owner)
 		w.expect(400, "not being deleted", "owner", "DELETE", "shop/keys/"+name, "") // a repeated request ends no hold
 		w.WantHeld(key, 0, owner)
 	}

@@ -258,6 +258,7 @@ func TestANodeMakesNobodyAnAdministrator(t *testing.T) {
 			"signed for another key":            change(w.granted(w.admin, fsm.RoleAdministrator, "mallory"), func(_ *fsm.Entry, c *fsm.RecordCertificate) { c.Certificate.Key = fsm.Fingerprint{2} }),
 			"signed by a user":                  w.granted(bob, fsm.RoleAdministrator, "bob"),
 			"signed in an administrator's name": imitated(nil),
+
 			"signed in an administrator's name, his public key beside": imitated(used.Command.(fsm.RecordCertificate).Signature.Key),
 			"signed by one who was an administrator":                   w.granted(ended, fsm.RoleAdministrator, "ended"),
 			"signed before the issuer was revoked":                     keptBack,
