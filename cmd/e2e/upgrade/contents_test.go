@@ -224,12 +224,14 @@ func (s *contents) intact() {
 		}
 	}
 	ignore := cmpopts.IgnoreMapEntries(func(name string, _ any) bool { return slices.Contains(volatile, name) })
+	// The command that a kept version's fate suggests has a flag that releases below level 7 lack.
+	withoutNewFlag := cmpopts.AcyclicTransformer("trim", func(text string) string { return strings.TrimSuffix(text, " --unneeded") })
 	for command, listed := range s.listed {
 		now := decode[document](s.client, command)
 		if s.client.program != s.old.program {
 			dropAddedFields(now, listed)
 		}
-		if diff := cmp.Diff(listed, now, ignore); diff != "" {
+		if diff := cmp.Diff(listed, now, ignore, withoutNewFlag); diff != "" {
 			s.t.Errorf("conclave %s has changed:\n%s", command, diff)
 		}
 	}
