@@ -32,6 +32,9 @@ func (w *world) isUnopposed(before *world, n fsm.Version) bool {
 // destroyByName orders a destruction as a person does. It must be refused if the version is in use and nobody has made a statement, and
 // accepted if no class protects the version and nobody has called it.
 func (w *world) destroyByName(n fsm.Version, declared bool) bool {
+	if declared && w.state.FeatureLevel() < fsm.HoldLevel { // no node would propose it
+		return false
+	}
 	recent := func(at fsm.Time) bool { return !at.IsZero() && w.clock.Sub(at) < fsm.RecentUse }
 	v, e := w.version(n), w.promise.of(n)
 	stated := declared || w.promise.finished(n)
@@ -62,6 +65,9 @@ func (w *world) continueRetirements() {
 // retireFolder retires the versions that are replaced now. It must leave out what is kept, held or unmoved, and must take each other
 // version that has no date yet.
 func (w *world) retireFolder() bool {
+	if w.state.FeatureLevel() < fsm.RetirementLevel {
+		return false
+	}
 	before := *w
 	date := w.clock.Add(ticks(2))
 	if !w.apply(fsm.RetireVersions{Folder: searchedFolder, ReplacedBefore: w.clock.Add(time.Second), DestroyFrom: date}) {
