@@ -86,14 +86,15 @@ func HoldCause(v *vaultpb.KeyVersion) string {
 	return "the version ceased to be finished, or was kept"
 }
 
-// orderAgain says how a held destruction can go ahead. The override comes last, because it gives up the hold.
+// orderAgain says how a held destruction can go ahead. It names the override, which gives up the hold, only if the class
+// may refuse anything else.
 func orderAgain(v *vaultpb.KeyVersion, target suggest.Part) string {
 	text := "if no data needs it, start a new waiting period"
 	if until := v.GetFate().GetProtectedUntil(); until != nil {
 		text += " from " + plain.Date(until.AsTime())
 	}
 	text += " (" + suggest.Command("conclave key destroy %s --unneeded", target) + ")"
-	if fsm.FateCause(v.GetDestructionHeldFor()) == fsm.BecauseUnfinished {
+	if v.GetFate().GetProtectedUntil() == nil && fsm.FateCause(v.GetDestructionHeldFor()) != fsm.BecauseHandedOut {
 		return text
 	}
 	return text + "; to erase it whatever callers do, run: " +

@@ -403,12 +403,13 @@ func TestChangeFromPB(t *testing.T) {
 	r := &vaultpb.ChangeKeyRequest{
 		RequestId: "id", Name: "a/b", Version: 7, Action: vaultpb.KeyAction_KEY_ACTION_COMPROMISE, Reason: "lost laptop",
 		OccurredAt: timestamppb.New(at), After: durationpb.New(36 * time.Hour), RefuseSignatures: true, OverrideInUse: true,
-		IfFinished: true, UnlessKept: true,
+		IfFinished: true, UnlessKept: true, Unneeded: true,
 	}
 	everyFieldIsSet(t, r) // a new field of the request needs a line here
 	want := fsm.ChangeKey{Name: "a/b", Version: 7, Action: fsm.ActionCompromise, Reason: "lost laptop", OccurredAt: fsm.TimeOf(at), After: 36 * time.Hour}
 	want.RefuseSignatures, want.OverrideInUse = true, true
 	want.UnlessKept = true
+	want.Unneeded = true
 	want.IfFinished = true
 	if diff := cmp.Diff(want, changeFromPB(r)); diff != "" {
 		t.Error(diff)

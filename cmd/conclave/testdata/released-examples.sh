@@ -11,6 +11,13 @@ conclave class create pci --from standard --rotate-every 90d --originator-period
 conclave class create cards --from standard --rotate-every 90d --originator-period 1y --protect-in-use 90d --algorithm aes-256-gcm
 conclave class update cards --min-destroy-wait 30d --dry-run
 conclave key create pan --algorithm aes-256-gcm --class cards --description "card numbers"
+conclave key create cards/pan --algorithm aes-256-gcm
+conclave key rotate cards/pan
+conclave key sign-off cards/pan --below 2 --dry-run
+conclave key sign-off cards/pan --below 2 --reason re-encrypted
+conclave bulk retire --prefix cards/ --finished --reason re-encrypted --yes
+conclave bulk retire --prefix cards/ --finished --destroy --reason re-encrypted --yes
+conclave factor enrol
 
 # docs/guides/storage.md
 KEY=stored/old
