@@ -7,7 +7,6 @@ conclave level show
 conclave level raise
 
 # docs/guides/manage-keys.md
-conclave class create pci --from standard --rotate-every 90d --originator-period 1y --protect-in-use 90d --mfa --usage-log forwarded
 conclave class create cards --from standard --rotate-every 90d --originator-period 1y --protect-in-use 90d --algorithm aes-256-gcm
 conclave class update cards --min-destroy-wait 30d --dry-run
 conclave key create pan --algorithm aes-256-gcm --class cards --description "card numbers"
@@ -17,7 +16,6 @@ conclave key sign-off cards/pan --below 2 --dry-run
 conclave key sign-off cards/pan --below 2 --reason re-encrypted
 conclave bulk retire --prefix cards/ --finished --reason re-encrypted --yes
 conclave bulk retire --prefix cards/ --finished --destroy --reason re-encrypted --yes
-conclave factor enrol
 
 # docs/guides/storage.md
 KEY=stored/old
