@@ -74,7 +74,11 @@ func (u *upgrade) overruleAWithdrawal() {
 
 // stopOneAndFailToRaise stops the last node. The raise needs every member, and must change nothing without one.
 func (u *upgrade) stopOneAndFailToRaise() {
-	const history = "log list --subject orders -o json --field items"
+	subject := "kept/ecdsa-p256"
+	if u.release.Level >= fsm.FinishedLevel { // the raise would withdraw this key's sign-off
+		subject = "orders"
+	}
+	history := "log list -o json --field items --subject " + subject
 	cli, last := u.new.at(u.nodes[0]), u.nodes[len(u.nodes)-1]
 	before := cli.ok(history)
 	u.stop(last)
