@@ -113,6 +113,9 @@ func (u *upgrade) destructionsWaitAgain() {
 			postponed++
 		}
 		version["destroy_at"] = is
+		if u.release.Level >= fsm.FinishedLevel { // the listing has had the steps since then
+			u.children(key, "steps")[0]["until"] = is
+		}
 	}
 	if postponed == 0 {
 		u.t.Error("the raise has postponed no destruction")
