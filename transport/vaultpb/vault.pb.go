@@ -13211,9 +13211,13 @@ type RaiseFeatureLevelReply struct {
 	Index        uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// The destructions that were ordered below feature level 6. No caller could hold them there, so their waiting period starts again with
 	// the raise. It has at most 10,000, of the keys that the caller may read.
-	Postponed     []*PostponedDestruction `protobuf:"bytes,3,rep,name=postponed,proto3" json:"postponed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Postponed []*PostponedDestruction `protobuf:"bytes,3,rep,name=postponed,proto3" json:"postponed,omitempty"`
+	// The HMAC keys of built-in classes that have rotated without a period of their own, so that one input may have several stored MACs.
+	// It is filled from feature level 7, and has at most 10,000, of the keys that the caller may read.
+	RotatedMacKeys     []string `protobuf:"bytes,4,rep,name=rotated_mac_keys,json=rotatedMacKeys,proto3" json:"rotated_mac_keys,omitempty"`
+	RotatedMacKeyCount uint32   `protobuf:"varint,5,opt,name=rotated_mac_key_count,json=rotatedMacKeyCount,proto3" json:"rotated_mac_key_count,omitempty"` // the number of such keys, including those that are not listed
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *RaiseFeatureLevelReply) Reset() {
@@ -13265,6 +13269,20 @@ func (x *RaiseFeatureLevelReply) GetPostponed() []*PostponedDestruction {
 		return x.Postponed
 	}
 	return nil
+}
+
+func (x *RaiseFeatureLevelReply) GetRotatedMacKeys() []string {
+	if x != nil {
+		return x.RotatedMacKeys
+	}
+	return nil
+}
+
+func (x *RaiseFeatureLevelReply) GetRotatedMacKeyCount() uint32 {
+	if x != nil {
+		return x.RotatedMacKeyCount
+	}
+	return 0
 }
 
 // PostponedDestruction is a key version whose destruction waits longer than its stored date says.
@@ -33813,11 +33831,13 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x18RaiseFeatureLevelRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x14\n" +
-	"\x05level\x18\x02 \x01(\rR\x05level\"\x9a\x01\n" +
+	"\x05level\x18\x02 \x01(\rR\x05level\"\xf7\x01\n" +
 	"\x16RaiseFeatureLevelReply\x12#\n" +
 	"\rfeature_level\x18\x01 \x01(\rR\ffeatureLevel\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12E\n" +
-	"\tpostponed\x18\x03 \x03(\v2'.conclave.vault.v1.PostponedDestructionR\tpostponed\"\x7f\n" +
+	"\tpostponed\x18\x03 \x03(\v2'.conclave.vault.v1.PostponedDestructionR\tpostponed\x12(\n" +
+	"\x10rotated_mac_keys\x18\x04 \x03(\tR\x0erotatedMacKeys\x121\n" +
+	"\x15rotated_mac_key_count\x18\x05 \x01(\rR\x12rotatedMacKeyCount\"\x7f\n" +
 	"\x14PostponedDestruction\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x129\n" +
