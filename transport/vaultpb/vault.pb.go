@@ -116,9 +116,10 @@ const (
 	NodeAction_NODE_ACTION_UNSPECIFIED NodeAction = 0
 	NodeAction_NODE_ACTION_DRAIN       NodeAction = 1 // once the call returns, the node uses no keys; it still replicates and votes
 	NodeAction_NODE_ACTION_UNDRAIN     NodeAction = 2 // the node uses keys again
-	NodeAction_NODE_ACTION_REMOVE      NodeAction = 3 // the node is drained, and has left the cluster when the call returns
-	// Like remove, but refused if no majority of the remaining voters responds, because the quorum would then depend on the node that is
-	// leaving.
+	// The node is drained, and has left the cluster when the call returns. Without force or stolen, it is refused if no majority of the
+	// remaining voters responds, because the quorum would then depend on the node that is leaving.
+	NodeAction_NODE_ACTION_REMOVE NodeAction = 3
+	// Like remove, but force has no effect.
 	NodeAction_NODE_ACTION_REMOVE_IF_SAFE NodeAction = 4
 )
 
@@ -15967,6 +15968,7 @@ type ChangeNodeRequest struct {
 	// With stolen: confirms that the attacker cannot have read requests. Otherwise every API token that is not bound to a client key is
 	// revoked.
 	KeepTokens    bool `protobuf:"varint,7,opt,name=keep_tokens,json=keepTokens,proto3" json:"keep_tokens,omitempty"`
+	Force         bool `protobuf:"varint,8,opt,name=force,proto3" json:"force,omitempty"` // for remove: removes the node even if the cluster may lose its quorum without it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -16046,6 +16048,13 @@ func (x *ChangeNodeRequest) GetStolen() bool {
 func (x *ChangeNodeRequest) GetKeepTokens() bool {
 	if x != nil {
 		return x.KeepTokens
+	}
+	return false
+}
+
+func (x *ChangeNodeRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
 	}
 	return false
 }
@@ -22116,6 +22125,7 @@ type UnansweredNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	Unreachable   bool                   `protobuf:"varint,3,opt,name=unreachable,proto3" json:"unreachable,omitempty"` // the node is a member that did not answer, so a later call may return its uses
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -22162,6 +22172,13 @@ func (x *UnansweredNode) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *UnansweredNode) GetUnreachable() bool {
+	if x != nil {
+		return x.Unreachable
+	}
+	return false
 }
 
 // Use is one use of a private or secret key, a refusal, or a read: see kind.
@@ -24329,9 +24346,11 @@ func (x *ListWalletsReply) GetIndex() uint64 {
 }
 
 type GetWalletAddressRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"` // of an HD wallet, such as 0/5; empty: 0/0
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Path  string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"` // of an HD wallet, such as 0/5; empty: 0/0
+	// Answers even if the wallet is compromised, deactivated or being destroyed, so that a payment to the address may be lost.
+	ForRescue     bool `protobuf:"varint,3,opt,name=for_rescue,json=forRescue,proto3" json:"for_rescue,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -24378,6 +24397,13 @@ func (x *GetWalletAddressRequest) GetPath() string {
 		return x.Path
 	}
 	return ""
+}
+
+func (x *GetWalletAddressRequest) GetForRescue() bool {
+	if x != nil {
+		return x.ForRescue
+	}
+	return false
 }
 
 type WalletAddressReply struct {
@@ -34085,7 +34111,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\"c\n" +
 	"\x10ListTrustedReply\x129\n" +
 	"\x05items\x18\x01 \x03(\v2#.conclave.vault.v1.ForeignAuthorityR\x05items\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\xf9\x01\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\x8f\x02\n" +
 	"\x11ChangeNodeRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -34095,7 +34121,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10without_receipts\x18\x05 \x01(\bR\x0fwithoutReceipts\x12\x16\n" +
 	"\x06stolen\x18\x06 \x01(\bR\x06stolen\x12\x1f\n" +
 	"\vkeep_tokens\x18\a \x01(\bR\n" +
-	"keepTokens\";\n" +
+	"keepTokens\x12\x14\n" +
+	"\x05force\x18\b \x01(\bR\x05force\";\n" +
 	"\x0fChangeNodeReply\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\x13\n" +
@@ -34619,10 +34646,11 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12A\n" +
 	"\n" +
 	"unanswered\x18\x05 \x03(\v2!.conclave.vault.v1.UnansweredNodeR\n" +
-	"unansweredJ\x04\b\x01\x10\x02R\x04node\":\n" +
+	"unansweredJ\x04\b\x01\x10\x02R\x04node\"\\\n" +
 	"\x0eUnansweredNode\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error\"\xa2\x05\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x12 \n" +
+	"\vunreachable\x18\x03 \x01(\bR\vunreachable\"\xa2\x05\n" +
 	"\x03Use\x12\x12\n" +
 	"\x04node\x18\x10 \x01(\tR\x04node\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12.\n" +
@@ -34824,10 +34852,12 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10ListWalletsReply\x12/\n" +
 	"\x05items\x18\x01 \x03(\v2\x19.conclave.vault.v1.WalletR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"A\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"`\n" +
 	"\x17GetWalletAddressRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04path\x18\x02 \x01(\tR\x04path\"\xcd\x01\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1d\n" +
+	"\n" +
+	"for_rescue\x18\x03 \x01(\bR\tforRescue\"\xcd\x01\n" +
 	"\x12WalletAddressReply\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
