@@ -9633,9 +9633,11 @@ type VerifyRequest struct {
 	Scheme    string                 `protobuf:"bytes,4,opt,name=scheme,proto3" json:"scheme,omitempty"`
 	Signature []byte                 `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`
 	Version   uint32                 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"` // 0: every version whose state allows it, newest first
-	// Fails with KEY_STATE where the reply would be valid with a warning, for example because the version is suspended or compromised.
-	// Set it whenever a program acts on the answer.
-	Strict        bool `protobuf:"varint,7,opt,name=strict,proto3" json:"strict,omitempty"`
+	// Fails with KEY_STATE where the reply would be valid with a warning, for example because the version is destroyed or held.
+	Strict bool `protobuf:"varint,7,opt,name=strict,proto3" json:"strict,omitempty"`
+	// A signature of a compromised, suspended or locked-down version fails with KEY_STATE, unless you give a reason. The reply then has
+	// a warning, and the usage log keeps the reason.
+	Reason        string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9719,12 +9721,19 @@ func (x *VerifyRequest) GetStrict() bool {
 	return false
 }
 
+func (x *VerifyRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type VerifyReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Valid         bool                   `protobuf:"varint,1,opt,name=valid,proto3" json:"valid,omitempty"`
 	Key           string                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Version       uint32                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // the version that verified
-	Warning       string                 `protobuf:"bytes,4,opt,name=warning,proto3" json:"warning,omitempty"`  // for example that the version is suspended or compromised
+	Warning       string                 `protobuf:"bytes,4,opt,name=warning,proto3" json:"warning,omitempty"`  // for example that the version is destroyed or held
 	Node          string                 `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
 	Index         uint64                 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -33490,7 +33499,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06scheme\x18\x04 \x01(\tR\x06scheme\x12\x1c\n" +
 	"\tsignature\x18\x05 \x01(\fR\tsignature\x12\x12\n" +
 	"\x04node\x18\x06 \x01(\tR\x04node\x12\x14\n" +
-	"\x05index\x18\a \x01(\x04R\x05index\"\xbd\x01\n" +
+	"\x05index\x18\a \x01(\x04R\x05index\"\xd5\x01\n" +
 	"\rVerifyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x1c\n" +
@@ -33498,7 +33507,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06scheme\x18\x04 \x01(\tR\x06scheme\x12\x1c\n" +
 	"\tsignature\x18\x05 \x01(\fR\tsignature\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\rR\aversion\x12\x16\n" +
-	"\x06strict\x18\a \x01(\bR\x06strict\"\x93\x01\n" +
+	"\x06strict\x18\a \x01(\bR\x06strict\x12\x16\n" +
+	"\x06reason\x18\b \x01(\tR\x06reason\"\x93\x01\n" +
 	"\vVerifyReply\x12\x14\n" +
 	"\x05valid\x18\x01 \x01(\bR\x05valid\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12\x18\n" +
