@@ -25,7 +25,7 @@
 //	KMIP                   object, objectcommands, objectnames, objectimport, objectclients
 //	AWS's APIs and Tang    awscredential, tang, tangnetworks
 //	dates and destruction  schedule, duecommand, ending, erasure, inuse, tombstone, finished, signoff, signoffgrant, reopen, steps,
-//	                       rollover, autodestroy, renewal, renewaldates, renewalorder, versionlimit
+//	                       rollover, autodestroy, renewal, renewaldates, renewalorder, versionlimit, stablemac
 //	a version's fate       fate, fatecauses, fatereports, faterestore, fatelevels, fatedates, signoffrange, personalorder
 //	a folder's retirement  retirement, retirementchoice, retirementsteps
 //	classes                classes, classcommands, classcontrols, classorder, classvalid, admission, skipped

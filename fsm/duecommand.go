@@ -139,6 +139,10 @@ func (d Due) planned(x *execution, k Key) bool {
 	period := class.period(d.Kind)
 	e.class, e.at = class.Name, d.At.Add(-period)
 	_, byClass := x.state.schedule.Get(e)
+	if d.Kind == DueRotate && k.keepsMACs(&class) {
+		_, dates := x.datesForApply(&k)
+		byClass = slices.Contains(dates, e)
+	}
 	return period != 0 && byClass
 }
 

@@ -172,4 +172,7 @@ const (
 
 	// RetirementLevel is the feature level from which one command retires the old versions of a folder: see retirement.go.
 	RetirementLevel = 7
+
+	// StableMACLevel is the feature level from which replicas refuse the rotation of an HMAC key by a built-in class: see stablemac.go.
+	StableMACLevel = 7
 )

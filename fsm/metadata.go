@@ -415,7 +415,7 @@ func (c UpdateKey) updated(x *execution, k Key) (Key, []string, error) {
 		if err := k.checkOwnPeriod(); err != nil {
 			return k, nil, err
 		}
-		if next := x.state.Schedule().Calendar(&k).NextRotation; k.RotateEvery != 0 && !next.IsZero() && !next.After(x.state.now) {
+		if next := x.nextRotation(&k); k.RotateEvery != 0 && !next.IsZero() && !next.After(x.state.now) {
 			return k, nil, refuse(CodeConflict, "key %s version %d is older than %s and would be rotated immediately: "+
 				"rotate it when you are ready (conclave key rotate), then set the period", k.Name, k.Primary, k.RotateEvery)
 		}
@@ -450,7 +450,7 @@ func (k *Key) mayBePrimary(x *execution) error {
 	if v.State != StateActive {
 		return refuse(CodeState, "key %s version %d is %s: only an active version can be the primary one; %s", k.Name, v.Version, v.State, remedy(v.State))
 	}
-	if next := x.state.Schedule().Calendar(k).NextRotation; !next.IsZero() && !next.After(x.state.now) {
+	if next := x.nextRotation(k); !next.IsZero() && !next.After(x.state.now) {
 		return refuse(CodeConflict, "key %s version %d was due for rotation at %s, and would be rotated immediately: "+
 			"name it in each use (--version), or rotate the key", k.Name, v.Version, stamp(next))
 	}

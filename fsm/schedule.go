@@ -99,6 +99,11 @@ func (c *Class) period(k DueKind) time.Duration {
 func (k *Key) duesIn(c *Class) []dueEntry { return k.appendDuesIn(nil, c) }
 
 func (k *Key) appendDuesIn(all []dueEntry, c *Class) []dueEntry {
+	return k.appendDates(all, c, k.RotatesByClass(c))
+}
+
+// appendDates lists the class's rotation only if classRotates is set.
+func (k *Key) appendDates(all []dueEntry, c *Class, classRotates bool) []dueEntry {
 	own := func(v *KeyVersion, kind DueKind, at Time) {
 		all = append(all, dueEntry{kind: kind, at: at, subject: string(k.Name), version: v.Version})
 	}
@@ -136,7 +141,7 @@ func (k *Key) appendDuesIn(all []dueEntry, c *Class) []dueEntry {
 				} else if k.RotateEvery != 0 {
 					own(v, DueRotate, v.ActivatedAt.Add(k.RotateEvery))
 				}
-				if k.renews() {
+				if classRotates {
 					byClass(v, DueRotate)
 				}
 			}
@@ -194,8 +199,12 @@ func (s Schedule) Calendar(k *Key) Calendar {
 	if class == nil {
 		class = new(Class)
 	}
+	return k.calendarOf(class, k.duesIn(class))
+}
+
+func (k *Key) calendarOf(class *Class, dates []dueEntry) Calendar {
 	c := Calendar{Versions: make([]Period, len(k.Versions))}
-	for _, e := range k.duesIn(class) {
+	for _, e := range dates {
 		at := e.in(class)
 		if e.kind == DueRotate && k.RollsOver(class) {
 			at = at.Add(class.PublishBefore)

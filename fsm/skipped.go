@@ -15,7 +15,7 @@ func (k *Key) SkippedControls(c *Class) (all []SkippedControl) {
 			all = append(all, SkippedControl{kind.controlName(), why})
 		}
 	}
-	if !k.renews() {
+	if !k.RotatesByClass(c) {
 		ownPeriodSuffices := k.RotateEvery != 0 && k.RotateEvery <= c.RotateEvery
 		skip(DueRotate, c.RotateEvery != 0 && !ownPeriodSuffices && !k.getsSuccessors(c), k.whyNotRotated())
 		skip(DueUses, c.RotateUses != 0, k.whyNotRotated())
@@ -43,6 +43,8 @@ func (k *Key) whyNotRotated() string {
 		return "its address may hold funds, so it keeps its key pair"
 	case kind.PublishesAhead && IsSigningAlgorithm(k.Algorithm):
 		return "others hold its public key; if they fetch the whole key set, use a class with --publish-before"
+	case k.renews():
+		return "the same input must keep its MAC; if nobody stores or pins its MACs, use key update --rotate-every"
 	case Renews(k.Algorithm):
 		return "others hold its secret; if they get each new one, use key update --rotate-every"
 	}

@@ -25,7 +25,7 @@ func (s Schedule) VersionLimitDate(k *Key, now Time) Time {
 		}
 	}
 	class := s.state.Classes().Record(k.Class)
-	if class != nil && (k.renews() || k.RollsOver(class)) {
+	if class != nil && (k.RotatesByClass(class) || k.RollsOver(class)) {
 		shorten(class.RotateEvery)
 	}
 	latest := k.Versions[n-1].CreatedAt

@@ -121,10 +121,14 @@ type Raised struct {
 	Index uint64
 	// Postponed has the destructions that wait from the raise to fsm.ServingLevel, of the keys that the caller may read.
 	Postponed []fsm.Loss
+	// RotatedMACKeys has the keys whose stored MACs a built-in class may have split, of those that the caller may read. RotatedMACKeyCount
+	// counts all of them.
+	RotatedMACKeys     []fsm.KeyName
+	RotatedMACKeyCount uint32
 }
 
-// maxPostponedListed keeps the reply to a raise within the size of a message.
-const maxPostponedListed = 10_000
+// maxKeysListed keeps the reply to a raise within the size of a message.
+const maxKeysListed = 10_000
 
 // RaiseFeatureLevel takes the cluster to a feature level, as members.Keeper.RaiseFeatureLevel does, and reports what that has postponed.
 func (v *Vault) RaiseFeatureLevel(ctx context.Context, c policy.Principal, id fsm.RequestID, level uint32) (Raised, error) {
@@ -138,7 +142,7 @@ func (v *Vault) RaiseFeatureLevel(ctx context.Context, c policy.Principal, id fs
 	}
 	s := v.Control.State()
 	for k, version := range s.Schedule().PostponedDestructions() {
-		if len(raised.Postponed) == maxPostponedListed {
+		if len(raised.Postponed) == maxKeysListed {
 			break
 		}
 		if policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Key: k}) == nil {
@@ -146,5 +150,20 @@ func (v *Vault) RaiseFeatureLevel(ctx context.Context, c policy.Principal, id fs
 			raised.Postponed = append(raised.Postponed, fsm.Loss{Key: k.Name, Version: version.Version, Kind: fsm.DueDestroy, At: at})
 		}
 	}
+	if inForce >= fsm.StableMACLevel {
+		raised.addRotatedMACKeys(s, c)
+	}
 	return raised, nil
+}
+
+func (r *Raised) addRotatedMACKeys(s *fsm.State, c policy.Principal) {
+	for k := range s.Walk(fsm.KeyWalk{}) {
+		if !s.Schedule().MayHaveSplitMACs(k) {
+			continue
+		}
+		r.RotatedMACKeyCount++
+		if len(r.RotatedMACKeys) < maxKeysListed && policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Key: k}) == nil {
+			r.RotatedMACKeys = append(r.RotatedMACKeys, k.Name)
+		}
+	}
 }

@@ -80,8 +80,8 @@ func TestTheAWSCLIAndBoto3(t *testing.T) {
 	}
 	e.play(t, page.Script())
 	says(t, mac(), stored)
-	if k := e.Run(t, "conclave key show shop/mac; conclave key show shop/index"); strings.Contains(k, "next_rotation") {
-		t.Errorf("a key of the class stable will be rotated:\n%s", k)
+	if k := e.Run(t, "conclave key show shop/mac"); strings.Contains(k, "next_rotation") {
+		t.Errorf("a key of the class standard will be rotated:\n%s", k)
 	}
 }
 

@@ -165,6 +165,9 @@ func (s clusterServer) RaiseFeatureLevel(ctx context.Context, r *vaultpb.RaiseFe
 		postponed := each(raised.Postponed, func(l fsm.Loss) *vaultpb.PostponedDestruction {
 			return &vaultpb.PostponedDestruction{Name: string(l.Key), Version: uint32(l.Version), DestroyAt: stamp(l.At)}
 		})
-		return &vaultpb.RaiseFeatureLevelReply{FeatureLevel: raised.Level, Index: raised.Index, Postponed: postponed}, err
+		return &vaultpb.RaiseFeatureLevelReply{
+			FeatureLevel: raised.Level, Index: raised.Index, Postponed: postponed, RotatedMacKeyCount: raised.RotatedMACKeyCount,
+			RotatedMacKeys: each(raised.RotatedMACKeys, func(name fsm.KeyName) string { return string(name) }),
+		}, err
 	})
 }

@@ -17,7 +17,9 @@ func TestAnAlertPrecedesTheRotationOfAMACKey(t *testing.T) {
 	const day = 24 * time.Hour
 	f := start(t).as(&vaultpb.CreateTokenRequest{Name: "shop", Ttl: durationpb.New(360 * day)})
 	class := must(f.admin.GetClass(t.Context(), &vaultpb.GetClassRequest{Name: "standard"})).GetClass()
-	class.Name, class.BuiltIn, class.RotateEvery, class.RotateUses = "counted", false, nil, 100000
+	class.Name, class.BuiltIn = "yearly", false
+	must(f.admin.CreateClass(t.Context(), &vaultpb.CreateClassRequest{Class: class}))
+	class.Name, class.RotateEvery, class.RotateUses = "counted", nil, 100000
 	must(f.admin.CreateClass(t.Context(), &vaultpb.CreateClassRequest{Class: class}))
 	used := func(id string, times uint64) {
 		f.cluster.Propose(fsm.RecordUse{Node: "n1", Versions: []fsm.UsedVersion{
@@ -37,14 +39,17 @@ func TestAnAlertPrecedesTheRotationOfAMACKey(t *testing.T) {
 			t.Errorf("after %s, the alert counts %q keys, want %q", after, got, want)
 		}
 	}
-	f.key("unused", "hmac-sha256", "mac")
+	create(&vaultpb.CreateKeyRequest{Name: "unused", Class: "yearly"})
 	used(f.key("only-verified", "hmac-sha256", "verify-mac"), 0)
+	must(f.admin.SetKeyClass(t.Context(), &vaultpb.SetKeyClassRequest{Name: "only-verified", Class: "yearly"}))
+	used(create(&vaultpb.CreateKeyRequest{Name: "stable"}), 0)
+	used(create(&vaultpb.CreateKeyRequest{Name: "own-period", Class: "standard", RotateEvery: durationpb.New(366 * day)}), 0)
 	used(f.key("cipher", "aes-256-gcm", "user"), 0)
 	used(create(&vaultpb.CreateKeyRequest{Name: "never-rotated", Class: "low"}), 0)
-	used(create(&vaultpb.CreateKeyRequest{Name: "meant-to-rotate", RotateEvery: durationpb.New(365 * day)}), 0)
+	used(create(&vaultpb.CreateKeyRequest{Name: "meant-to-rotate", Class: "yearly", RotateEvery: durationpb.New(365 * day)}), 0)
 	expect(340*day, "")
 
-	used(create(&vaultpb.CreateKeyRequest{Name: "index"}), 0)
+	used(create(&vaultpb.CreateKeyRequest{Name: "index", Class: "yearly"}), 0)
 	expect(330*day, "")
 	expect(340*day, "1")
 	expect(361*day, "") // the credential has expired

@@ -58,7 +58,7 @@ type KeyOptions struct {
 	Class       string // empty: standard
 	Description string
 	Labels      map[string]string // the label "users" names who may use the key
-	RotateEvery time.Duration     // 0: AES and HMAC keys follow their class, and other keys do not rotate by themselves
+	RotateEvery time.Duration     // 0: the class decides, and a built-in class rotates only AES keys
 }
 
 // Create makes a key that cannot be exported. The algorithm is one that conclave key create takes, such as "aes-256-gcm", "ed25519",

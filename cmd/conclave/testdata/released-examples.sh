@@ -24,3 +24,12 @@ conclave class create storage --from standard --protect-in-use 90d
 conclave key set-class $KEY storage
 conclave key deactivate $KEY --reason re-encrypted --yes
 conclave key destroy $KEY --override-in-use --reason re-encrypted
+
+# docs/guides/aws.md
+conclave class create stable --from standard --rotate-every 0
+conclave key create shop/index --algorithm hmac-sha256 --class stable
+conclave key create shop/mac --algorithm hmac-sha256
+conclave key rotate shop/mac
+conclave key set-class shop/mac stable --reason "its MACs are an index"
+conclave key set-primary shop/mac --version 1
+conclave key list --due-within 30d --algorithm hmac-sha256,hmac-sha384,hmac-sha512

@@ -124,3 +124,23 @@ func TestARaiseSaysIfItCannotNameTheVersions(t *testing.T) {
 	})
 	run("level raise 6", 0, "orders version 1")
 }
+
+func TestTheRaiseNamesTheHMACKeysThatHaveRotated(t *testing.T) {
+	_, run := atLevel(t, fsm.StableMACLevel-1)
+	const copiedPeriod = "rotates HMAC keys every"
+	run("class create copied", 0, copiedPeriod)
+	for _, line := range []string{"chosen --rotate-every 90d", "ciphers --algorithm aes-256-gcm", "plain --from low"} {
+		if out := run("class create "+line, 0, ""); strings.Contains(out, copiedPeriod) {
+			t.Errorf("class create %s: %s", line, out)
+		}
+	}
+	run("key create whole --algorithm hmac-sha256", 0, "")
+	for name, flags := range map[string]string{
+		"index": "hmac-sha256", "cookies": "hmac-sha256 --rotate-every 90d", "tokens": "hmac-sha256 --class chosen", "cipher": "aes-256-gcm",
+	} {
+		run("key create "+name+" --algorithm "+flags, 0, "")
+		run("key rotate "+name, 0, "")
+	}
+	run("level raise", 0, "conclave help stable-macs")
+	run("level raise -o json", 0, `"rotated_mac_keys":["index"],"rotated_mac_key_count":1`)
+}

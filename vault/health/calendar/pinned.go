@@ -110,7 +110,7 @@ func (c Calendar) macRotation(k *fsm.Key, next fsm.Time) (at fsm.Time, rotates b
 	class := c.State.Classes().Record(k.Class)
 	uses := c.State.Ledger().Record(k.ID)
 	primary := k.PrimaryVersion()
-	if class == nil || uses == nil || len(uses.Versions) == 0 || primary.State != fsm.StateActive || primary.Imported || k.NoRotation {
+	if class == nil || uses == nil || len(uses.Versions) == 0 || primary.State != fsm.StateActive || !k.RotatesByClass(class) {
 		return 0, false
 	}
 	if k.RotateEvery != 0 && (class.RotateEvery == 0 || k.RotateEvery <= class.RotateEvery) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -49,7 +50,7 @@ applications, it goes to the first level that does. If the command is interrupte
 Every node must respond and support the level. This cannot be undone: an older release cannot read what the new level writes.
 
 The command also names the versions whose sign-offs a raise has withdrawn, for as long as they are kept, and those whose destruction
-it has postponed.`,
+it has postponed. From level 7, it names the HMAC keys that a built-in class may have rotated.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req := &vaultpb.RaiseFeatureLevelRequest{RequestId: e.Flags.RequestID}
@@ -76,6 +77,7 @@ it has postponed.`,
 				e.Say("warning: nodes of this release serve no application below feature level %d", fsm.ServingLevel)
 			}
 			sayPostponed(e, reply)
+			sayRotatedMACKeys(e, reply)
 			return printRaise(cmd.Context(), e, c, reply)
 		}),
 	}
@@ -87,6 +89,20 @@ func sayPostponed(e *cli.Env, reply *vaultpb.RaiseFeatureLevelReply) {
 		e.Say("destructions that were ordered before the raise to level %d wait their whole period again, so that callers can object",
 			fsm.ServingLevel)
 		e.Say("conclave key show KEY has each date; to stop one, run: conclave key cancel-destroy KEY --version N")
+	}
+}
+
+// sayRotatedMACKeys explains the list of rotated HMAC keys in the reply to a raise.
+func sayRotatedMACKeys(e *cli.Env, reply *vaultpb.RaiseFeatureLevelReply) {
+	all := int(reply.GetRotatedMacKeyCount())
+	if all == 0 {
+		return
+	}
+	e.Say("built-in classes no longer rotate HMAC keys, but those in rotated_mac_keys have rotated already")
+	e.Say("a search by MAC misses the values that their other versions made; to repair that, see: conclave help stable-macs")
+	if unlisted := all - len(reply.GetRotatedMacKeys()); unlisted > 0 {
+		e.Say("%d of these keys are not listed; have an administrator run: %s", unlisted,
+			suggest.Command("conclave level raise %d", reply.GetFeatureLevel()))
 	}
 }
 

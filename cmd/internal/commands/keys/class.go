@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/reconcile"
 	"github.com/conclave-vault/conclave/cmd/internal/yamlfile"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -102,6 +103,12 @@ func classCreate(e *cli.Env) *cobra.Command {
 		}
 		sayAll(e, advice.ShortLifetimes(class))
 		reply, err := c.CreateClass(cmd.Context(), &vaultpb.CreateClassRequest{RequestId: e.Flags.RequestID, Class: class})
+		if copied := flags.file == "" && !cmd.Flags().Changed("rotate-every"); err == nil && copied && rotatesMACKeys(class) {
+			e.Say("class %s rotates HMAC keys every %s, which no built-in class does, and a rotation gives the same input another MAC",
+				name, cli.Span(class.GetRotateEvery().AsDuration()).Short())
+			e.Say("the period is copied from class %s; to remove it, run: %s", from,
+				suggest.Command("conclave class update %s --rotate-every 0 --reason <WHY>", name))
+		}
 		e.WarnOfBoundary(cmd.Context(), c, reply.GetClass().GetName())
 		return e.Show(reply, err)
 	})
@@ -111,6 +118,12 @@ func classCreate(e *cli.Env) *cobra.Command {
 	flags.add(c)
 	c.MarkFlagsMutuallyExclusive("file", "from")
 	return c
+}
+
+// rotatesMACKeys reports whether a custom class has a rotation period and admits HMAC keys.
+func rotatesMACKeys(class *vaultpb.Class) bool {
+	isMAC := func(algorithm string) bool { return strings.HasPrefix(algorithm, "hmac-") }
+	return class.GetRotateEvery().AsDuration() != 0 && (len(class.GetAlgorithms()) == 0 || slices.ContainsFunc(class.GetAlgorithms(), isMAC))
 }
 
 // class is the one in --file, or else that of the cluster to begin with, with its name and as the flags change it.
