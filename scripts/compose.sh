@@ -84,6 +84,7 @@ hsm:
   type: soft
   pin: {file: /run/secrets/pin}
 seal: ceremony
+backup: none # this cluster is for trials
 YAML
   [ "$node" = n1 ] || echo "join: {token_file: /run/secrets/join_token}" >>"$dir/$node.yaml"
   [ -z "${CONCLAVE_KMIP_PORT:-}" ] || echo "kmip: {bind: 0.0.0.0:5696}" >>"$dir/$node.yaml"

@@ -31,8 +31,8 @@ type Backups struct {
 	identity crypto.Signer
 	software string
 	now      func() time.Time
-	taken    func()       // see Config.BackedUp
-	writing  atomic.Int32 // how many backups are under way
+	taken    func(*fsm.State) // see Config.BackedUp
+	writing  atomic.Int32     // how many backups are under way
 
 	wallets *wallet.Keeper               // hears of each backup
 	own     func() *members.BackupStatus // see Config.Backups
@@ -81,7 +81,7 @@ func (b *Backups) Save(ctx context.Context, c policy.Principal, w io.Writer) (ba
 	if err == nil {
 		b.plane.Logger.Info("a client took a backup", "client", c.ID, "index", m.Index)
 		if b.taken != nil {
-			b.taken()
+			b.taken(s)
 		}
 	}
 	return m, err

@@ -100,8 +100,8 @@ type Config struct {
 	CheckHost func() []members.HostCheck
 	// Settings are this node's, without secrets, for backups. They may be nil.
 	Settings backup.Settings
-	// BackedUp is called after a client has taken a backup. It may be nil.
-	BackedUp func()
+	// BackedUp is called with the saved state after a client has taken a backup. It may be nil.
+	BackedUp func(*fsm.State)
 	// Alerts are those that this node has raised; nil: nobody watches.
 	Alerts func() []alert.Alert
 	// Dates are this node's own entries of the calendar; nil: it has none.

@@ -37,6 +37,7 @@ func TestANodeStartsWithMisreadSettingsAndWarns(t *testing.T) {
 	t.Cleanup(func() { _ = r.Close() })
 	s.check(os.WriteFile(s.path("n1.yaml"), fmt.Appendf(nil, `node: n1
 data_dir: data
+backup: none
 api: {bind: %q}
 cluster: {bind: %q}
 hsm: {pin: {file: n1.pin}, soft: {argon2: {passes: 1, memory_kib: 020000, threads: 1}}}

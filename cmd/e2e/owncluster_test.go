@@ -153,6 +153,9 @@ func (doc nodeConfig) write(t testing.TB, n *member) {
 		}
 	}
 	b, err := yaml.Marshal(doc)
+	if doc.Backup == nil {
+		b = append([]byte("backup: none\n"), b...)
+	}
 	if err == nil {
 		err = errors.Join(os.MkdirAll(n.dir, 0o700), os.WriteFile(n.config(), b, 0o600))
 	}

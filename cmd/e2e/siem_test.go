@@ -223,8 +223,6 @@ func TestAlerts(t *testing.T) {
 		})
 	}
 	shows(admin, "[]")
-	eventually(t, time.Minute, "the notice", func() error { return admin.run(t, "alerts").has("notice: backup-never") })
-	shows(admin, "[]")
 	admin.bash(t, `conclave client-cert issue --role user --name olga --out olga/
 		conclave group add officers olga
 		conclave request require deactivate 1 officers

@@ -76,7 +76,7 @@ func TestTheChartIsValid(t *testing.T) {
 	must(t, err)
 	everything, err := filepath.Abs("testdata/everything.yaml")
 	must(t, err)
-	for values, services := range map[string]int{"": 2, " --values " + everything: 7} {
+	for values, services := range map[string]int{" --set backups.enabled=false": 2, " --values " + everything: 7} {
 		s.Run(t, "helm lint --strict "+chart+values)
 		objects := decode(t, s.Run(t, "helm template keys "+chart+values))
 		set := all[*appsv1.StatefulSet](objects)[0]
@@ -130,9 +130,12 @@ func TestTheChartIsValid(t *testing.T) {
 		"keys --set backups.enabled=true,extraVolumes[0].name=backups": "rename the volume",
 		"keys --set extraContainers[0].name=conclave":                  "another name",
 	} {
-		if said := s.Refuses(t, "helm template "+args+" "+chart); !strings.Contains(said, want) {
+		if said := s.Refuses(t, "helm template --set backups.enabled=false "+args+" "+chart); !strings.Contains(said, want) {
 			t.Errorf("%s: %s", args, said)
 		}
+	}
+	if said := s.Refuses(t, "helm template keys "+chart); !strings.Contains(said, "backups.enabled: set it") {
+		t.Errorf("without a choice about backups: %s", said)
 	}
 }
 
@@ -141,8 +144,8 @@ func TestAnUpgradeEnablesNothing(t *testing.T) {
 	t.Parallel()
 	s := rig.NewShell(t)
 	s.Install(t, "helm")
-	for _, values := range []string{"", " --set backups=null,user=null,stopDelaySeconds=null,nodeConfig=null,extraEnv=null"} {
-		objects := decode(t, s.Run(t, "helm template conclave --kube-version 1.30.0 "+chart+values))
+	for _, values := range []string{"", " --set backups.size=null,user=null,stopDelaySeconds=null,nodeConfig=null,extraEnv=null"} {
+		objects := decode(t, s.Run(t, "helm template conclave --kube-version 1.30.0 --set backups.enabled=false "+chart+values))
 		set, settings := all[*appsv1.StatefulSet](objects)[0].Spec, all[*corev1.ConfigMap](objects)
 		pod := set.Template.Spec
 		if len(set.VolumeClaimTemplates) != 1 || *pod.SecurityContext.RunAsUser != 65532 {
@@ -150,6 +153,9 @@ func TestAnUpgradeEnablesNothing(t *testing.T) {
 		}
 		if len(settings) != 1 || len(settings[0].Data) != int(*set.Replicas) {
 			t.Errorf("%q does not give each pod its settings, once: %v", values, settings)
+		}
+		if text := settings[0].Data["conclave-0.yaml"]; strings.Contains(text, "backup") { // 1.0.0-rc.1 cannot read backup: none
+			t.Errorf("%q adds a setting: %s", values, text)
 		}
 		if delay := pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds; delay == 0 || *pod.TerminationGracePeriodSeconds != delay+30 {
 			t.Errorf("%q leaves a pod no time to stop: %v", values, pod)
@@ -164,11 +170,14 @@ func TestTheNotesWarnAboutBackups(t *testing.T) {
 	for values, want := range map[string]string{
 		"backups.enabled=true":  "",
 		"backups.enabled=false": "no node makes backups",
+		"config.backup=none":    "",
+		"backups.enabled=true,nodeConfig.conclave-1.backup=none":             "",
 		"nodeConfig.conclave-1.backup.directory=/var/lib/conclave":           "backup.directory of conclave-1 is on its data volume",
 		"config.backup.directory=/mnt/none":                                  "backup.directory of conclave-0 is on no volume",
 		"config.backup.directory=/mnt/b,extraVolumeMounts[0].mountPath=/mnt": "",
 	} {
-		_, warning, warns := strings.Cut(s.Run(t, "helm install conclave "+chart+" --dry-run=client --set "+values), "WARNING: ")
+		install := "helm install conclave " + chart + " --dry-run=client --set backups.enabled=false --set " + values
+		_, warning, warns := strings.Cut(s.Run(t, install), "WARNING: ")
 		if warns != (want != "") || !strings.HasPrefix(warning, want) {
 			t.Errorf("%s: the warning is %q, want %q", values, warning, want)
 		}
@@ -181,7 +190,7 @@ func TestTheNotesSayWhatThePageSays(t *testing.T) {
 	s.Install(t, "helm")
 	page, err := os.ReadFile(filepath.Join(rig.Root(), "docs", "operations", "containers.md"))
 	must(t, err)
-	_, notes, _ := strings.Cut(s.Run(t, "helm install conclave "+chart+" --dry-run=client"), "NOTES:")
+	_, notes, _ := strings.Cut(s.Run(t, "helm install conclave "+chart+" --dry-run=client --set backups.enabled=true"), "NOTES:")
 	notes, _, _ = strings.Cut(notes, "\n4. ")
 	commands := regexp.MustCompile(`(?m)^    (.+)`).FindAllStringSubmatch(strings.ReplaceAll(notes, " -n default", ""), -1)
 	if len(commands) < 10 {

@@ -135,7 +135,7 @@ func (c *cluster) configureNode(n *node, gossip string) error {
 	pin := filepath.Join(c.secrets, n.id+".pin") // the node makes it
 	bind := func(addr string) map[string]string { return map[string]string{"bind": addr} }
 	doc := map[string]any{
-		"node": n.id, "data_dir": "data", "api": bind(n.api), "gossip": bind(gossip),
+		"node": n.id, "data_dir": "data", "backup": "none", "api": bind(n.api), "gossip": bind(gossip),
 		"cluster": map[string]string{"bind": n.cluster, "advertise": proxy},
 		"hsm":     map[string]any{"pin": map[string]string{"file": pin}}, "snapshot": map[string]any{"threshold": 64, "trailing_logs": 64, "interval": "2s"},
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/node/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/process/cpuwait"
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/internal/wholefile"
 	"github.com/conclave-vault/conclave/transport/metrics"
 	"github.com/conclave-vault/conclave/vault/audit/feed"
 	"github.com/conclave-vault/conclave/vault/audit/usage"
@@ -21,17 +20,6 @@ import (
 	"github.com/conclave-vault/conclave/vault/health/calendar"
 	"github.com/conclave-vault/conclave/vault/health/topology"
 )
-
-func (n *node) noteBackup() {
-	if err := wholefile.Replace(filepath.Join(n.cfg.DataDir, datadir.BackedUpFile), nil); err != nil {
-		n.log.Warn("the backup is not noted, so the notice backup-never may stay", "err", err)
-	}
-}
-
-func (n *node) hasBackedUp() bool {
-	_, err := os.Stat(filepath.Join(n.cfg.DataDir, datadir.BackedUpFile))
-	return err == nil
-}
 
 func (n *node) newAlerts() *alert.Watch {
 	cfg := alert.Config{File: filepath.Join(n.cfg.DataDir, datadir.AlertsFile), Logger: n.log}
@@ -93,7 +81,8 @@ func (n *node) facts() alert.Facts {
 	term := n.cluster.Term()
 	f.Leaderless = n.termSeen.Swap(term) != term && f.NoLease || f.Leaderless
 	f.NoRestart = unsealed && n.vault.Seal.RestartTrouble() != ""
-	f.ConsensusTrouble, f.MayDecrypt, f.BackedUp = plane.Proposer.Trouble() != nil, len(control.Holding(s)), n.hasBackedUp()
+	f.ConsensusTrouble, f.MayDecrypt = plane.Proposer.Trouble() != nil, len(control.Holding(s))
+	f.Manual, f.BackupsDeclined = n.lastManualBackup(), n.cfg.Backup.None
 	f.Network, f.FeatureLevel, f.Labels = []topology.View{plane.Network()}, s.FeatureLevel(), map[fsm.NodeID]string{}
 	f.Unresolved = n.cluster.Unresolved()
 	for _, l := range n.cluster.Links() {
@@ -123,7 +112,6 @@ func (n *node) facts() alert.Facts {
 	if n.backups != nil && (mastered || !f.Complete) { // without a master none is made
 		b := n.backups.Status()
 		f.BackupEvery, f.BackupAt, f.BackupFailed = b.Every, b.At, b.Error != ""
-		f.BackedUp = f.BackedUp || !b.At.IsZero()
 		f.Unsaved = n.backups.Unsaved()
 	}
 	return f
@@ -180,7 +168,8 @@ func (n *node) alertGauges(p metrics.Scrape) {
 			continue
 		}
 		is := slices.ContainsFunc(raised, func(a alert.Alert) bool { return a.Name == r.Name })
-		p.Flag("conclave_alert", "1 while this node has raised an alert; conclave alerts says what to do.", is, "name", r.Name, "severity", r.Severity)
+		p.Flag("conclave_alert", "1 while this node has raised an alert; conclave alerts says what to do.", is,
+			"name", r.Name, "severity", r.SeverityOnNode())
 	}
 }
 

@@ -172,34 +172,48 @@ func TestStatusAndAlertsAgree(t *testing.T) {
 			}
 			raised := raisedAfterADay(t, facts)
 			if !slices.ContainsFunc(raised, func(a alert.Alert) bool { return a.Name == c.name }) ||
-				slices.ContainsFunc(raised, func(a alert.Alert) bool { return !a.IsNotice() }) != c.fault {
+				slices.ContainsFunc(raised, func(a alert.Alert) bool { return a.Rule().SeverityOnNode() != alert.Notice }) != c.fault {
 				t.Errorf("the node raises %v", raised)
 			}
 		})
 	}
 }
 
-func TestABackupThroughOneNodeEndsTheNotice(t *testing.T) {
+func TestAKeyThatIsInNoBackupRaisesAWarning(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
 	inWorld(t, func(w *world) {
-		w.unsealed(2)
-		listed := func(want int) func(*vaultpb.StatusReply, []*vaultpb.Alert) bool {
-			return func(s *vaultpb.StatusReply, notices []*vaultpb.Alert) bool {
-				return len(alertNamed(notices, "backup-never")) == want && len(s.GetAlerts()) == 0
-			}
+		w.backups = map[fsm.NodeID]config.Backup{"n2": {}} // only n1 says backup: none
+		first := w.unsealed(2)
+		wantAlerts := func(when string, want int) {
+			t.Helper()
+			time.Sleep(2 * time.Minute) // of the bubble's clock, so that every node has looked again
+			w.awaitStatus(when, func(s *vaultpb.StatusReply, _ []*vaultpb.Alert) bool {
+				return len(alertNamed(s.GetAlerts(), "backup-never")) == want && len(s.GetAlerts()) == want
+			})
 		}
-		w.awaitStatus("there is no backup", listed(1))
+		restart := func() {
+			w.stop("n2")
+			w.start("n2")
+			w.serving(2)
+		}
+		wantAlerts("without keys", 0)
+		w.create(first, "orders", hsm.AES256GCM)
+		wantAlerts("with a key", 1)
 		_, err := w.node("n2").vault.Backups.Save(w.ctx(), w.admin, io.Discard)
 		w.must(err)
-		w.awaitStatus("n1 knows of the backup of n2", listed(0))
-		w.stop("n2")
-		if restarted := w.start("n2"); !restarted.hasBackedUp() {
-			t.Error("a restart forgets the backup")
-		}
-		w.serving(2)
+		restart()
+		_, _, err = first.vault.Keys.Order(w.ctx(), w.admin, request(), "orders", fsm.UpdateKey{Name: "orders", Description: new("old")})
+		w.must(err)
+		wantAlerts("after a backup through one node, and its restart", 0)
+		_, _, err = first.vault.Keys.Rotate(w.ctx(), w.admin, request(), "orders", time.Time{}, false)
+		w.must(err)
+		wantAlerts("with a newer version", 1)
+		w.backups = nil
+		restart()
+		wantAlerts("when every node says backup: none", 0)
 	})
 }
 

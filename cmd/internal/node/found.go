@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/x509"
@@ -37,7 +38,7 @@ func MayFound(cfg config.Config) error {
 	if cfg.Join.TokenFile != "" {
 		return errors.New("join.token_file is set: this node is configured to join a cluster, not to initialise one")
 	}
-	return cfg.MayBegin()
+	return cmp.Or(cfg.MayBegin(), cfg.Backup.CheckChosen())
 }
 
 // Init founds a cluster on this node: token, keys, authorities, the first log entry. It starts nothing; the entry is proposed at

@@ -44,6 +44,7 @@ func newPlace(t testing.TB) *place {
 	p := &place{t: t, out: filepath.Join(dir, "out"), cfg: config.Config{
 		Node: "n1", DataDir: filepath.Join(dir, "data"), HSM: config.HSM{Type: "soft", PIN: config.PIN{File: filepath.Join(dir, "pin")}},
 		API: config.API{Bind: "127.0.0.1:1", Advertise: "127.0.0.1:1"}, Cluster: config.Endpoint{Bind: "127.0.0.1:2", Advertise: "127.0.0.1:2"},
+		Backup: config.Backup{None: true},
 	}}
 	p.write(p.cfg.HSM.PIN.File, "quiet river lantern copper\n")
 	return p
@@ -438,4 +439,17 @@ func newECKey(t testing.TB) *ecdsa.PrivateKey {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
 	return key
+}
+
+func TestInitRefusesSettingsWithoutBackupsAndLeavesNothing(t *testing.T) {
+	p := newPlace(t)
+	p.cfg.Backup = config.Backup{}
+	if _, err := p.found(); err == nil || !strings.Contains(err.Error(), "config.backup: none") {
+		t.Errorf("init gives %v", err)
+	}
+	for _, path := range []string{p.cfg.DataDir, p.out} {
+		if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
 }

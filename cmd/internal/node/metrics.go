@@ -98,6 +98,7 @@ func (n *node) gauges(p metrics.Scrape) {
 	expiry("administrator", s.AdministratorsUntil(now).Time())
 	p.Gauge("conclave_clients_expiring", "Clients whose certificates and tokens are all in the last tenth of their life.", float64(dates.CountExpiring(now)))
 
+	p.Flag("conclave_backup_declined", "1 if this node's settings say backup: none.", n.cfg.Backup.None)
 	if n.backups != nil {
 		b := n.backups.Status()
 		p.Time("conclave_backup_timestamp_seconds", "When this node saved its last good backup; 0 if never.", b.At)

@@ -327,7 +327,7 @@ func (n *node) vaultConfig(boot string) vault.Config {
 	cfg.CommitTime = n.cluster.CommitTime
 	cfg.TangAddr, cfg.APINames = n.cfg.Tang.Advertise, n.cfg.API.Names
 	n.alerts = n.newAlerts()
-	cfg.Alerts, cfg.BackedUp = n.alerts.Raised, n.noteBackup
+	cfg.Alerts, cfg.BackedUp = n.alerts.Raised, n.noteManualBackup
 	cfg.Dates = n.dates
 	cfg.CheckHost = n.checkHost
 	if p := n.openPassing(); p != nil { // a nil pointer in it would be one that is there

@@ -149,8 +149,15 @@ func (w *world) config(id fsm.NodeID) config.Config {
 		Node: name, Datacenter: cmp.Or(w.places[id], "dc1"), Witness: id == w.witness, DataDir: dir, Seal: seal, Network: network,
 		API:     config.API{Bind: host + ":2", Advertise: host + ":2", Names: w.apiNames},
 		Cluster: config.Endpoint{Bind: host + ":1", Advertise: host + ":1"},
-		Backup:  w.backups[id], Archive: w.archive[id], Webhooks: w.webhooks[id],
+		Backup:  w.backupSetting(id), Archive: w.archive[id], Webhooks: w.webhooks[id],
 	}
+}
+
+func (w *world) backupSetting(id fsm.NodeID) config.Backup {
+	if setting, chosen := w.backups[id]; chosen {
+		return setting
+	}
+	return config.Backup{None: true}
 }
 
 const kmipPort = ":5696"

@@ -31,9 +31,11 @@ storage:
   className: "" # empty: the default class
 
 # A second claim for each pod, with daily backups and an archive of the logs. Tune them with config.backup and config.archive.
-# Choose this when you install, because an upgrade cannot change a StatefulSet's claims.
+# You must set enabled. Choose it when you install, because an upgrade cannot change a StatefulSet's claims.
+# With false, conclave init needs another config.backup, or config.backup: none, which accepts that the keys are lost with the
+# volumes or with the Secret of the PINs.
 backups:
-  enabled: false
+  # enabled: true
   size: 50Gi # nothing is ever removed from the archive
   className: "" # empty: the default class. Prefer storage that does not fail together with the data volumes
 

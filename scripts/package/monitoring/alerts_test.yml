@@ -186,6 +186,23 @@ tests:
         exp_samples:
           - {labels: '{alertname="ConclaveNoBackups"}', value: 1}
 
+  - name: every node declines backups, and later one no longer does
+    interval: 1m
+    input_series:
+      - {series: 'conclave_node_info{job="conclave", instance="n1"}', values: 1+0x140}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="backup-never"}', values: 1+0x140}
+      - {series: 'conclave_backup_declined{job="conclave", instance="n1"}', values: 1+0x140}
+      - {series: 'conclave_backup_declined{job="conclave", instance="n2"}', values: 1+0x70 0+0x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 65m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 135m
+        exp_samples:
+          - {labels: '{alertname="ConclaveNoBackups"}', value: 1}
+          - {labels: '{alertname="ConclaveBackupNever"}', value: 1}
+
   - name: disks and the catalog fill up
     interval: 1m
     input_series:

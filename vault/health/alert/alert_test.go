@@ -219,13 +219,21 @@ func TestATwinOfAStolenKey(t *testing.T) {
 	})
 }
 
-func TestOneNodeWithABackupEndsTheNotice(t *testing.T) {
-	never, may := []alert.Alert{{Name: "backup-never"}}, func(fsm.Action) bool { return true }
-	if got := alert.Merge(map[string][]alert.Alert{"n1": never, "n2": never}, nil, may); len(got) != 1 || !got[0].IsNotice() {
-		t.Errorf("without any backup: %v", got)
-	}
-	if got := alert.Merge(map[string][]alert.Alert{"n1": never, "n2": nil}, nil, may); len(got) != 0 {
-		t.Errorf("with a backup on n2: %v", got)
+func TestBackupsAreMissedUnlessOneNodeHasThemOrAllDecline(t *testing.T) {
+	lacks, declines := []alert.Alert{{Name: "backup-never"}}, []alert.Alert{{Name: "backup-never", Waived: true}}
+	for name, c := range map[string]struct {
+		n1, n2 []alert.Alert
+		want   int
+	}{
+		"no backup":      {lacks, lacks, 1},
+		"a backup on n2": {lacks, nil, 0},
+		"one declines":   {declines, lacks, 1},
+		"both decline":   {declines, declines, 0},
+	} {
+		got := alert.Merge(map[string][]alert.Alert{"n1": c.n1, "n2": c.n2}, nil, func(fsm.Action) bool { return true })
+		if len(got) != c.want || (c.want == 1 && got[0].IsNotice()) {
+			t.Errorf("%s: %v", name, got)
+		}
 	}
 }
 

@@ -116,9 +116,13 @@ var promRules = []promRule{
 		summary:     `The last two backups are missing.`,
 		description: `Run conclave status. See conclave help backup.`},
 	{name: "ConclaveNoBackups", severity: Warning, wait: time.Hour,
-		expr:        `max by (job) (conclave_node_info) unless on (job) conclave_backup_interval_seconds`,
+		expr:        `max by (job) (conclave_node_info) unless on (job) conclave_backup_interval_seconds` + unlessBackupsDeclined,
 		summary:     `No running node saves backups.`,
 		description: `See conclave help backup. Remove this rule if another program saves them.`},
+	{name: "ConclaveBackupNever", of: []string{"backup-never"},
+		expr:        `min by (job) (conclave_alert{name="backup-never"}) == 1` + unlessBackupsDeclined,
+		summary:     `No node schedules backups, and a key is newer than the last manual backup.`,
+		description: `Run conclave backup save, or schedule backups. See conclave help backup.`},
 	{name: "ConclaveDiskFilling", severity: Warning, wait: time.Hour,
 		expr:        `conclave_disk_time_left_seconds < 7 * 86400`,
 		summary:     "The disk of {{ $labels.instance }} will be full within a week.",
@@ -263,10 +267,7 @@ func (p promRule) withDefaults() promRule {
 		return p
 	}
 	p.expr = fmt.Sprintf("conclave_alert{name=%q}", r.Name) // the node has waited for r.hold already
-	switch {
-	case r.unanimous:
-		p.expr = "min by (job) (" + p.expr + ")"
-	case r.Cluster:
+	if r.Cluster {
 		p.expr = "max by (job) (" + p.expr + ")"
 	}
 	p.expr += " == 1"
@@ -283,3 +284,6 @@ func (p promRule) yaml() string {
           description: %q
 `, p.name, p.expr, when(p.wait > 0, "        for: %dm\n", p.wait/time.Minute), p.severity, p.summary, p.description)
 }
+
+// unlessBackupsDeclined ends an expression that must not fire while the settings of every node say "backup: none".
+const unlessBackupsDeclined = ` unless on (job) min by (job) (conclave_backup_declined) == 1`

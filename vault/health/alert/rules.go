@@ -60,8 +60,9 @@ type Facts struct {
 	BackupFailed bool
 	// Unsaved is since when a change has been due at the backup destination of the node; zero: none is.
 	Unsaved time.Time
-	// BackedUp is true if this node has ever written a backup, by itself or for a client.
-	BackedUp bool
+	// Manual is the last backup that this node has given to a client. BackupsDeclined is the setting "backup: none".
+	Manual          ManualBackup
+	BackupsDeclined bool
 	// NoLease: the node is unsealed and should serve, but has no lease. NoRestart: it is unsealed, and a restart would need custodians.
 	NoLease, NoRestart, ConsensusTrouble bool
 	// MayDecrypt counts the nodes that may decrypt against a restriction, and Unenrolled the members that the roster lacks.
@@ -120,6 +121,8 @@ type Rule struct {
 	gathered bool
 	// unanimous: a node knows only its own part, so the condition holds only if every node raises it. Receivers are not told.
 	unanimous bool
+	// waived reports that the node's settings accept a unanimous condition. It is hidden if those of every node do. It may be nil.
+	waived func(Facts) bool
 	// repeats: it is raised again for each date that it has not announced.
 	repeats bool
 	// find and describe stand in place of what. hasNames: describe names the keys, so a caller need not be told them again.
@@ -128,6 +131,14 @@ type Rule struct {
 	hasNames bool
 	// label words an entry for those who are told the names of keys; nil: the key's name is enough.
 	label func(calendar.Entry) string
+}
+
+// SeverityOnNode is the severity in a node's own log and gauge. One node's part of a unanimous condition is no fault.
+func (r Rule) SeverityOnNode() string {
+	if r.unanimous {
+		return Notice
+	}
+	return r.Severity
 }
 
 // Watched reports whether nodes raise the condition.
@@ -266,6 +277,9 @@ var Rules = []Rule{
 		what: func(f Facts) string {
 			return when(f.Refused >= ManyRefusals, "%d requests were refused within 5 minutes", f.Refused)
 		}},
+	{Name: "backup-never", Severity: Warning, Cluster: true, unanimous: true, slow: true,
+		Why: "a key that is in no backup is lost with the nodes' disks or PINs", Next: "conclave help backup",
+		what: keysInNoBackup, waived: func(f Facts) bool { return f.BackupsDeclined }},
 	{Name: "backup-failed", Severity: Warning, Why: "what is not in a backup is lost with the cluster", Next: "conclave status",
 		what: func(f Facts) string { return when(f.BackupFailed, "the node's latest backup failed") }},
 	{Name: "backup-old", Severity: Critical, hold: 30 * time.Minute, Why: "what is not in a backup is lost with the cluster", Next: "conclave help backup", what: oldBackup},
@@ -458,12 +472,6 @@ var Rules = []Rule{
 	{Name: "administrator-renewal-due", Severity: Notice, Cluster: true, slow: true,
 		Why: "without an administrator, custodians must meet to appoint one", Next: "conclave client-cert renew",
 		read: readAdministrators, what: func(f Facts) string { return lastAdministrator(f, renewalWithin) }},
-	{Name: "backup-never", Severity: Notice, Cluster: true, unanimous: true,
-		Why: "without a backup, the keys are lost with the cluster", Next: "conclave help backup",
-		what: func(f Facts) string {
-			return when(!f.BackedUp && f.State.Cluster().MasterGeneration != 0,
-				"no node has a record of a backup")
-		}},
 	datedRule(calendar.VersionsEnding, Notice, "a caller who names such a version to sign or encrypt will be refused", listLosses,
 		coming("superseded or unused key version is", "superseded or unused key versions are", "deactivated")),
 	datedRule(calendar.VersionsEnded, Notice, "they no longer sign or encrypt", listLosses,
@@ -606,6 +614,8 @@ type Alert struct {
 	Causes uint64 `cbor:"-" json:"causes,omitempty"`
 	// Keys names the keys of an alert about one node, because the node that gathers a status cannot find them. See ForCaller.
 	Keys string `cbor:"keys,omitempty" json:"-"`
+	// Waived reports that the settings of the node that raised it accept the condition.
+	Waived bool `cbor:"waived,omitempty" json:"-"`
 
 	entries *findings // only on the node that raised it; a pointer keeps alerts comparable
 }
@@ -656,7 +666,7 @@ func Merge(raised map[string][]Alert, silent []string, may func(fsm.Action) bool
 			if a.Name == DiskSlow {
 				a.What = longestText(raised, a.Name) // only the slow node itself can add that it is short of CPU time
 			}
-			if r.unanimous && !raisedByAll(raised, a.Name) {
+			if a.Waived || (r.unanimous && !raisedByAll(raised, a.Name)) {
 				continue
 			}
 			if r.Needs == nil || slices.ContainsFunc(r.Needs, may) {

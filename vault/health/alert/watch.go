@@ -142,8 +142,9 @@ func (w *Watch) look(ctx context.Context) {
 		case what != "" && lasted >= r.hold:
 			s.announced = f.dates[r.Name].causes
 			s.alert = &Alert{Name: r.Name, Since: f.Now, What: what, Causes: s.announced.digest(), entries: entries}
+			s.alert.Waived = r.waived != nil && r.waived(f)
 			say := w.cfg.Logger.Warn
-			if r.Severity == Notice {
+			if r.SeverityOnNode() == Notice {
 				say = w.cfg.Logger.Info
 			}
 			say("alert raised", "alert", r.Name, "what", what, "next", r.Next)

@@ -220,7 +220,7 @@ func (l layout) writeConfig(p place, all []place, first bool, module string) err
 		return err
 	}
 	doc := map[string]any{
-		"node": p.ID, "datacenter": "dev", "data_dir": "data",
+		"node": p.ID, "datacenter": "dev", "data_dir": "data", "backup": "none",
 		"api": map[string]string{"bind": p.API}, "cluster": map[string]any{"bind": p.Cluster}, "gossip": map[string]string{"bind": p.Gossip},
 		"kmip":  map[string]string{"bind": p.KMIP},
 		"peers": peers,

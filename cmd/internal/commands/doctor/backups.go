@@ -16,6 +16,8 @@ func (c *checkup) backups() Result {
 	case b.Wanted():
 	case c.saver != "":
 		return absent(name, "this node makes no automatic backups, but node %s does", c.saver)
+	case b.None:
+		return absent(name, "this node's settings say backup: none")
 	case c.cfg.Witness:
 		return absent(name, "this witness makes no automatic backups")
 	default:

@@ -46,7 +46,7 @@ func answering(t *testing.T, dataDir string, alive, ready error) {
 func configured(t *testing.T, dir string) (file, dataDir string) {
 	t.Helper()
 	file, dataDir = filepath.Join(dir, "node.yaml"), filepath.Join(dir, "data")
-	text := "node: n1\ndata_dir: data\napi: {bind: \"127.0.0.1:1\"}\ncluster: {bind: \"127.0.0.1:2\"}\nhsm: {pin: {file: pin}}\n"
+	text := "node: n1\ndata_dir: data\nbackup: none\napi: {bind: \"127.0.0.1:1\"}\ncluster: {bind: \"127.0.0.1:2\"}\nhsm: {pin: {file: pin}}\n"
 	if err := errors.Join(os.MkdirAll(dataDir, 0o700), os.WriteFile(file, []byte(text), 0o600)); err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ import (
 
 func TestProbingARunningNodePointsToDoctor(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "n1.yaml")
-	text := "node: n1\ndata_dir: data\napi: {bind: 127.0.0.1:1}\ncluster: {bind: 127.0.0.1:2}\nhsm: {pin: {file: n1.pin}}\n"
+	text := "node: n1\ndata_dir: data\nbackup: none\napi: {bind: 127.0.0.1:1}\ncluster: {bind: 127.0.0.1:2}\nhsm: {pin: {file: n1.pin}}\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

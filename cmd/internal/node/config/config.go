@@ -81,7 +81,8 @@ type Config struct {
 	Traces Traces `yaml:"traces"`
 	// UsageLog bounds the log of key uses on this node's disk.
 	UsageLog UsageLog `yaml:"usage_log"`
-	// Backup schedules backups of the cluster. Without it the node makes none.
+	// Backup schedules backups of the cluster. Without it the node makes none. conclave init needs this section, or the word none,
+	// which accepts that the keys are lost with the nodes' disks or PINs.
 	Backup Backup `yaml:"backup"`
 	// Archive copies both logs elsewhere and removes old records from the node. Without it nothing is archived.
 	Archive Archive `yaml:"archive"`
@@ -245,6 +246,28 @@ type Backup struct {
 	Keep int `yaml:"keep"`
 	// Command is a program and its arguments. It gets each file on standard input, and {name} in an argument is replaced by the file's name.
 	Command []string `yaml:"command"`
+	// None is set by "backup: none".
+	None bool `yaml:"-"`
+}
+
+// UnmarshalText implements encoding.TextUnmarshaler. YAML calls it only for a single word, and decodes a section field by field.
+func (b *Backup) UnmarshalText(word []byte) error {
+	if string(word) != "none" {
+		return errors.New("backup must be a section like {every: 24h, directory: /mnt/backups}, or the word none")
+	}
+	*b = Backup{None: true}
+	return nil
+}
+
+// CheckChosen refuses settings that say nothing about backups. It is for a new cluster only, because a node must always be able to start.
+func (b Backup) CheckChosen() error {
+	if b.Wanted() || b.None {
+		return nil
+	}
+	return fmt.Errorf(`%w: there is no backup section, and without a backup the keys are lost with the nodes' disks or PINs. Add one of:
+  backup: {every: 24h, directory: DIR}   # an existing directory on another disk
+  backup: none                           # accepts that loss
+With Helm, install with backups.enabled=true, or set config.backup: none. See: conclave help backup`, ErrConfig)
 }
 
 const (

@@ -174,6 +174,9 @@ func fieldPaths(t reflect.Type, prefix string) []string {
 	var all []string
 	for i := range t.NumField() {
 		f := t.Field(i)
+		if f.Tag.Get("yaml") == "-" {
+			continue
+		}
 		path := prefix + f.Tag.Get("yaml")
 		all = append(all, path)
 		if f.Type.Kind() == reflect.Struct {
@@ -202,10 +205,27 @@ func TestBackupRefusals(t *testing.T) {
 		"  every: 24h\n  directory: /b\n  command: [a, '{name}']\n": "either directory or command",
 		"  every: 24h\n  directory: /b\n  keep: -1\n":               "backup.keep",
 		"  every: 24h\n  keep: 3\n  command: [a, '{name}']\n":       "must remove old backups",
-		"  every: 24h\n  command: [a, b]\n":                         "no argument has {name}",
+		"  never\n":                         "or the word none",
+		"  false\n":                         "or the word none",
+		"  every: 24h\n  directry: /b\n":    "directry",
+		"  every: 24h\n  command: [a, b]\n": "no argument has {name}",
 	} {
 		if _, err := config.Parse([]byte(with("backup:\n" + lines))); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", lines, err, want)
+		}
+	}
+}
+
+func TestANewClusterMustChooseAboutBackups(t *testing.T) {
+	for lines, chosen := range map[string]bool{
+		"": false, "backup:\n": false, "backup: {}\n": false, "backup: none\n": true, "backup: {every: 24h, directory: /b}\n": true,
+	} {
+		c, err := config.Parse([]byte(with(lines)))
+		if err != nil {
+			t.Fatalf("a node would not start with %q: %v", lines, err)
+		}
+		if err := c.Backup.CheckChosen(); (err == nil) != chosen {
+			t.Errorf("%q: %v", lines, err)
 		}
 	}
 }

@@ -83,6 +83,7 @@ func (m machine) configure(t *testing.T) {
 	t.Cleanup(func() { must(t, reserved.Close()) })
 	write(t, m.config(), fmt.Appendf(nil, `node: n1
 data_dir: data
+backup: none
 api: {bind: %q}
 cluster: {bind: %q}
 hsm: {type: soft, pin: {file: pin}, soft: {argon2: {passes: 1, memory_kib: 64, threads: 1}}}

@@ -46,7 +46,7 @@ const (
 
 	// BackupFile says which backup this node saved last.
 	BackupFile = "backup.json"
-	// BackedUpFile exists once this node has given a client a backup. The replicated state has no record of backups.
+	// BackedUpFile identifies the last backup that this node has given a client. The replicated state has no record of backups.
 	BackedUpFile = "backed-up"
 	// SavedSettingsFile has the lost nodes' settings after a restore, without secrets, for the nodes that join.
 	SavedSettingsFile = "saved-settings.json"

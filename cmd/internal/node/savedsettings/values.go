@@ -52,6 +52,7 @@ func walk(section reflect.Value, rowPrefix, namePrefix string, visit func(row, n
 		row := rowPrefix + key
 		name := namePrefix + key
 		switch value := section.Field(i); {
+		case key == "-":
 		case value.Kind() == reflect.Struct && classes[row] != perMachine:
 			walk(value, row+".", name+".", visit)
 		case value.Kind() == reflect.Slice && value.Type().Elem().Kind() == reflect.Struct:

@@ -4,12 +4,15 @@
 {{- if and .Values.datacenters (ne (len .Values.datacenters) (int .Values.replicas)) -}}
 {{- fail "datacenters: give one for each of the replicas, or none" -}}
 {{- end -}}
+{{- if not (kindIs "bool" (.Values.backups).enabled) -}}
+{{- fail "backups.enabled: set it to true for a new cluster, because without a backup the keys are lost with the volumes or the PINs. In an upgrade, keep what the release has, which is false if you never set it" -}}
+{{- end -}}
 {{- range $i := until (int .Values.replicas) }}
 {{- $pod := printf "%s-%d" $name $i }}
 {{- $host := printf "%s.%s" $pod (include "conclave.domain" $) }}
 {{- $config := mergeOverwrite (deepCopy $.Values.config) (deepCopy (get ($.Values.nodeConfig | default dict) $pod | default dict)) }}
 {{- if ($.Values.backups).enabled }}
-{{- if not ($config.backup).command }}
+{{- if not (or (kindIs "string" $config.backup) ($config.backup).command) }}
 {{- $config = merge $config (dict "backup" (dict "every" "24h" "directory" "/var/backups/conclave/backups")) }}
 {{- end }}
 {{- if not ($config.archive).write }}

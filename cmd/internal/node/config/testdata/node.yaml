@@ -135,6 +135,7 @@ archive:
   keep_events: 2160h
 
 # Has this node save backups of the whole cluster by itself; only custodians can open them. Absent: it does not. One or two nodes that do it are enough.
+# "conclave init" needs this section, or "backup: none".
 backup:
   # The time between two backups. What takes a right away in between is beside the last one within a minute.
   every: 24h
