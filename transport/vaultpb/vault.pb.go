@@ -27095,9 +27095,10 @@ func (x *GetIssuerRequest) GetLocal() bool {
 }
 
 type IssuerReply struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Issuer        *Issuer                `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	state         protoimpl.MessageState  `protogen:"open.v1"`
+	Issuer        *Issuer                 `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	Index         uint64                  `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Unrevoked     []*UnrevokedCertificate `protobuf:"bytes,3,rep,name=unrevoked,proto3" json:"unrevoked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -27146,6 +27147,75 @@ func (x *IssuerReply) GetIndex() uint64 {
 	return 0
 }
 
+func (x *IssuerReply) GetUnrevoked() []*UnrevokedCertificate {
+	if x != nil {
+		return x.Unrevoked
+	}
+	return nil
+}
+
+// UnrevokedCertificate is an unexpired certificate for a compromised version of a CA's key, which its parent in this cluster has not
+// revoked as compromised.
+type UnrevokedCertificate struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Parent        string                 `protobuf:"bytes,1,opt,name=parent,proto3" json:"parent,omitempty"`
+	Serial        string                 `protobuf:"bytes,2,opt,name=serial,proto3" json:"serial,omitempty"`
+	Certificate   string                 `protobuf:"bytes,3,opt,name=certificate,proto3" json:"certificate,omitempty"` // PEM; set only if the parent has no record of it, and must be given the certificate itself
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnrevokedCertificate) Reset() {
+	*x = UnrevokedCertificate{}
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnrevokedCertificate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnrevokedCertificate) ProtoMessage() {}
+
+func (x *UnrevokedCertificate) ProtoReflect() protoreflect.Message {
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnrevokedCertificate.ProtoReflect.Descriptor instead.
+func (*UnrevokedCertificate) Descriptor() ([]byte, []int) {
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
+}
+
+func (x *UnrevokedCertificate) GetParent() string {
+	if x != nil {
+		return x.Parent
+	}
+	return ""
+}
+
+func (x *UnrevokedCertificate) GetSerial() string {
+	if x != nil {
+		return x.Serial
+	}
+	return ""
+}
+
+func (x *UnrevokedCertificate) GetCertificate() string {
+	if x != nil {
+		return x.Certificate
+	}
+	return ""
+}
+
 type ListIssuersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	PageSize      int32                  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
@@ -27156,7 +27226,7 @@ type ListIssuersRequest struct {
 
 func (x *ListIssuersRequest) Reset() {
 	*x = ListIssuersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27168,7 +27238,7 @@ func (x *ListIssuersRequest) String() string {
 func (*ListIssuersRequest) ProtoMessage() {}
 
 func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[321]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27181,7 +27251,7 @@ func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{321}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
 }
 
 func (x *ListIssuersRequest) GetPageSize() int32 {
@@ -27209,7 +27279,7 @@ type ListIssuersReply struct {
 
 func (x *ListIssuersReply) Reset() {
 	*x = ListIssuersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27221,7 +27291,7 @@ func (x *ListIssuersReply) String() string {
 func (*ListIssuersReply) ProtoMessage() {}
 
 func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[322]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27234,7 +27304,7 @@ func (x *ListIssuersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersReply.ProtoReflect.Descriptor instead.
 func (*ListIssuersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{322}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
 }
 
 func (x *ListIssuersReply) GetItems() []*Issuer {
@@ -27274,7 +27344,7 @@ type CheckIssuerRequest struct {
 
 func (x *CheckIssuerRequest) Reset() {
 	*x = CheckIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27286,7 +27356,7 @@ func (x *CheckIssuerRequest) String() string {
 func (*CheckIssuerRequest) ProtoMessage() {}
 
 func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[323]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27299,7 +27369,7 @@ func (x *CheckIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerRequest.ProtoReflect.Descriptor instead.
 func (*CheckIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{323}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
 }
 
 func (x *CheckIssuerRequest) GetName() string {
@@ -27360,7 +27430,7 @@ type CheckIssuerReply struct {
 
 func (x *CheckIssuerReply) Reset() {
 	*x = CheckIssuerReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27372,7 +27442,7 @@ func (x *CheckIssuerReply) String() string {
 func (*CheckIssuerReply) ProtoMessage() {}
 
 func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[324]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27385,7 +27455,7 @@ func (x *CheckIssuerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckIssuerReply.ProtoReflect.Descriptor instead.
 func (*CheckIssuerReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{324}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
 }
 
 func (x *CheckIssuerReply) GetIndex() uint64 {
@@ -27405,7 +27475,7 @@ type SetIssuerRequest struct {
 	AutoRenew   *bool                `protobuf:"varint,5,opt,name=auto_renew,json=autoRenew,proto3,oneof" json:"auto_renew,omitempty"`
 	RenewalLife *durationpb.Duration `protobuf:"bytes,6,opt,name=renewal_life,json=renewalLife,proto3" json:"renewal_life,omitempty"` // with auto_renew; absent: that of the present order, or of the certificate
 	// With chain: the version publishes its CRL for this long before it issues. It does not wait if no other version can issue in the
-	// meantime.
+	// meantime. A new version of a root that has templates needs this field, and zero means at once.
 	PublishBefore *durationpb.Duration `protobuf:"bytes,7,opt,name=publish_before,json=publishBefore,proto3" json:"publish_before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -27413,7 +27483,7 @@ type SetIssuerRequest struct {
 
 func (x *SetIssuerRequest) Reset() {
 	*x = SetIssuerRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27425,7 +27495,7 @@ func (x *SetIssuerRequest) String() string {
 func (*SetIssuerRequest) ProtoMessage() {}
 
 func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[325]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27438,7 +27508,7 @@ func (x *SetIssuerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIssuerRequest.ProtoReflect.Descriptor instead.
 func (*SetIssuerRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{325}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
 }
 
 func (x *SetIssuerRequest) GetRequestId() string {
@@ -27501,7 +27571,7 @@ type SetTemplateRequest struct {
 
 func (x *SetTemplateRequest) Reset() {
 	*x = SetTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27513,7 +27583,7 @@ func (x *SetTemplateRequest) String() string {
 func (*SetTemplateRequest) ProtoMessage() {}
 
 func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[326]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27526,7 +27596,7 @@ func (x *SetTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTemplateRequest.ProtoReflect.Descriptor instead.
 func (*SetTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{326}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
 }
 
 func (x *SetTemplateRequest) GetRequestId() string {
@@ -27561,7 +27631,7 @@ type DeleteTemplateRequest struct {
 
 func (x *DeleteTemplateRequest) Reset() {
 	*x = DeleteTemplateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27573,7 +27643,7 @@ func (x *DeleteTemplateRequest) String() string {
 func (*DeleteTemplateRequest) ProtoMessage() {}
 
 func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[327]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27586,7 +27656,7 @@ func (x *DeleteTemplateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTemplateRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTemplateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{327}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
 }
 
 func (x *DeleteTemplateRequest) GetRequestId() string {
@@ -27621,7 +27691,7 @@ type RequestCertificateRequest struct {
 
 func (x *RequestCertificateRequest) Reset() {
 	*x = RequestCertificateRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27633,7 +27703,7 @@ func (x *RequestCertificateRequest) String() string {
 func (*RequestCertificateRequest) ProtoMessage() {}
 
 func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[328]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27646,7 +27716,7 @@ func (x *RequestCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RequestCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{328}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
 }
 
 func (x *RequestCertificateRequest) GetName() string {
@@ -27681,7 +27751,7 @@ type RequestCertificateReply struct {
 
 func (x *RequestCertificateReply) Reset() {
 	*x = RequestCertificateReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27693,7 +27763,7 @@ func (x *RequestCertificateReply) String() string {
 func (*RequestCertificateReply) ProtoMessage() {}
 
 func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[329]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27706,7 +27776,7 @@ func (x *RequestCertificateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCertificateReply.ProtoReflect.Descriptor instead.
 func (*RequestCertificateReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{329}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
 }
 
 func (x *RequestCertificateReply) GetCsr() string {
@@ -27754,7 +27824,7 @@ type IssueAuthorityRequest struct {
 
 func (x *IssueAuthorityRequest) Reset() {
 	*x = IssueAuthorityRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27766,7 +27836,7 @@ func (x *IssueAuthorityRequest) String() string {
 func (*IssueAuthorityRequest) ProtoMessage() {}
 
 func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[330]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27779,7 +27849,7 @@ func (x *IssueAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*IssueAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{330}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
 }
 
 func (x *IssueAuthorityRequest) GetRequestId() string {
@@ -27890,7 +27960,7 @@ type IssueX509Request struct {
 
 func (x *IssueX509Request) Reset() {
 	*x = IssueX509Request{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -27902,7 +27972,7 @@ func (x *IssueX509Request) String() string {
 func (*IssueX509Request) ProtoMessage() {}
 
 func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[331]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -27915,7 +27985,7 @@ func (x *IssueX509Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueX509Request.ProtoReflect.Descriptor instead.
 func (*IssueX509Request) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{331}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
 }
 
 func (x *IssueX509Request) GetRequestId() string {
@@ -27988,7 +28058,7 @@ type IssueSSHRequest struct {
 
 func (x *IssueSSHRequest) Reset() {
 	*x = IssueSSHRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28000,7 +28070,7 @@ func (x *IssueSSHRequest) String() string {
 func (*IssueSSHRequest) ProtoMessage() {}
 
 func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[332]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28013,7 +28083,7 @@ func (x *IssueSSHRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueSSHRequest.ProtoReflect.Descriptor instead.
 func (*IssueSSHRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{332}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
 }
 
 func (x *IssueSSHRequest) GetRequestId() string {
@@ -28071,7 +28141,7 @@ type IssueJWTRequest struct {
 
 func (x *IssueJWTRequest) Reset() {
 	*x = IssueJWTRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28083,7 +28153,7 @@ func (x *IssueJWTRequest) String() string {
 func (*IssueJWTRequest) ProtoMessage() {}
 
 func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[333]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28096,7 +28166,7 @@ func (x *IssueJWTRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTRequest.ProtoReflect.Descriptor instead.
 func (*IssueJWTRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{333}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
 }
 
 func (x *IssueJWTRequest) GetName() string {
@@ -28149,7 +28219,7 @@ type IssueJWTReply struct {
 
 func (x *IssueJWTReply) Reset() {
 	*x = IssueJWTReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28161,7 +28231,7 @@ func (x *IssueJWTReply) String() string {
 func (*IssueJWTReply) ProtoMessage() {}
 
 func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[334]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28174,7 +28244,7 @@ func (x *IssueJWTReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueJWTReply.ProtoReflect.Descriptor instead.
 func (*IssueJWTReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{334}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
 }
 
 func (x *IssueJWTReply) GetToken() string {
@@ -28240,7 +28310,7 @@ type IssuedReply struct {
 
 func (x *IssuedReply) Reset() {
 	*x = IssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28252,7 +28322,7 @@ func (x *IssuedReply) String() string {
 func (*IssuedReply) ProtoMessage() {}
 
 func (x *IssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[335]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28265,7 +28335,7 @@ func (x *IssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuedReply.ProtoReflect.Descriptor instead.
 func (*IssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{335}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
 }
 
 func (x *IssuedReply) GetIssued() *Issued {
@@ -28321,7 +28391,7 @@ type RevokedAuthority struct {
 
 func (x *RevokedAuthority) Reset() {
 	*x = RevokedAuthority{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28333,7 +28403,7 @@ func (x *RevokedAuthority) String() string {
 func (*RevokedAuthority) ProtoMessage() {}
 
 func (x *RevokedAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[336]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28346,7 +28416,7 @@ func (x *RevokedAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokedAuthority.ProtoReflect.Descriptor instead.
 func (*RevokedAuthority) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{336}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
 }
 
 func (x *RevokedAuthority) GetName() string {
@@ -28373,7 +28443,7 @@ type GetIssuedRequest struct {
 
 func (x *GetIssuedRequest) Reset() {
 	*x = GetIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28385,7 +28455,7 @@ func (x *GetIssuedRequest) String() string {
 func (*GetIssuedRequest) ProtoMessage() {}
 
 func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[337]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28398,7 +28468,7 @@ func (x *GetIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetIssuedRequest.ProtoReflect.Descriptor instead.
 func (*GetIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{337}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
 }
 
 func (x *GetIssuedRequest) GetName() string {
@@ -28429,7 +28499,7 @@ type ListIssuedRequest struct {
 
 func (x *ListIssuedRequest) Reset() {
 	*x = ListIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28441,7 +28511,7 @@ func (x *ListIssuedRequest) String() string {
 func (*ListIssuedRequest) ProtoMessage() {}
 
 func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[338]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28454,7 +28524,7 @@ func (x *ListIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{338}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
 }
 
 func (x *ListIssuedRequest) GetName() string {
@@ -28510,7 +28580,7 @@ type ListIssuedReply struct {
 
 func (x *ListIssuedReply) Reset() {
 	*x = ListIssuedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28522,7 +28592,7 @@ func (x *ListIssuedReply) String() string {
 func (*ListIssuedReply) ProtoMessage() {}
 
 func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[339]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28535,7 +28605,7 @@ func (x *ListIssuedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuedReply.ProtoReflect.Descriptor instead.
 func (*ListIssuedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{339}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
 }
 
 func (x *ListIssuedReply) GetItems() []*Issued {
@@ -28570,9 +28640,9 @@ type RevokeIssuedRequest struct {
 	// The imported key version that issued the certificate before its import. With it, a serial number that the cluster has no record of
 	// is accepted, and stays on the CRL until the CA's certificate expires.
 	ImportedVersion uint32 `protobuf:"varint,65,opt,name=imported_version,json=importedVersion,proto3" json:"imported_version,omitempty"`
-	// If the certificate has expired, succeed with a warning and revoke nothing. The same holds for an unknown serial number if the issuer
-	// was imported, or is older than the log's retention point. The reply then has no certificate. This needs the right to read the
-	// issuer, or to revoke.
+	// If the certificate has expired, succeed with a warning and revoke nothing. The reply then has no certificate. This needs the right
+	// to read the issuer, or to revoke. An unknown serial number of an imported CA is revoked as with imported_version. That of any other
+	// CA counts as expired if the CA is older than the log's retention point.
 	IgnoreExpired bool `protobuf:"varint,40,opt,name=ignore_expired,json=ignoreExpired,proto3" json:"ignore_expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -28580,7 +28650,7 @@ type RevokeIssuedRequest struct {
 
 func (x *RevokeIssuedRequest) Reset() {
 	*x = RevokeIssuedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28592,7 +28662,7 @@ func (x *RevokeIssuedRequest) String() string {
 func (*RevokeIssuedRequest) ProtoMessage() {}
 
 func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[340]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28605,7 +28675,7 @@ func (x *RevokeIssuedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeIssuedRequest.ProtoReflect.Descriptor instead.
 func (*RevokeIssuedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{340}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
 }
 
 func (x *RevokeIssuedRequest) GetRequestId() string {
@@ -28677,7 +28747,7 @@ type GetPublishedRequest struct {
 
 func (x *GetPublishedRequest) Reset() {
 	*x = GetPublishedRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28689,7 +28759,7 @@ func (x *GetPublishedRequest) String() string {
 func (*GetPublishedRequest) ProtoMessage() {}
 
 func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[341]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28702,7 +28772,7 @@ func (x *GetPublishedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedRequest.ProtoReflect.Descriptor instead.
 func (*GetPublishedRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{341}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{342}
 }
 
 func (x *GetPublishedRequest) GetName() string {
@@ -28738,7 +28808,7 @@ type GetPublishedReply struct {
 
 func (x *GetPublishedReply) Reset() {
 	*x = GetPublishedReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28750,7 +28820,7 @@ func (x *GetPublishedReply) String() string {
 func (*GetPublishedReply) ProtoMessage() {}
 
 func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[342]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28763,7 +28833,7 @@ func (x *GetPublishedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPublishedReply.ProtoReflect.Descriptor instead.
 func (*GetPublishedReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{342}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{343}
 }
 
 func (x *GetPublishedReply) GetContentType() string {
@@ -28809,7 +28879,7 @@ type Custodian struct {
 
 func (x *Custodian) Reset() {
 	*x = Custodian{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28821,7 +28891,7 @@ func (x *Custodian) String() string {
 func (*Custodian) ProtoMessage() {}
 
 func (x *Custodian) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[343]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28834,7 +28904,7 @@ func (x *Custodian) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Custodian.ProtoReflect.Descriptor instead.
 func (*Custodian) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{343}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{344}
 }
 
 func (x *Custodian) GetName() string {
@@ -28890,7 +28960,7 @@ type RosterNode struct {
 
 func (x *RosterNode) Reset() {
 	*x = RosterNode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28902,7 +28972,7 @@ func (x *RosterNode) String() string {
 func (*RosterNode) ProtoMessage() {}
 
 func (x *RosterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[344]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28915,7 +28985,7 @@ func (x *RosterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterNode.ProtoReflect.Descriptor instead.
 func (*RosterNode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{344}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{345}
 }
 
 func (x *RosterNode) GetId() string {
@@ -28949,7 +29019,7 @@ type RosterSignature struct {
 
 func (x *RosterSignature) Reset() {
 	*x = RosterSignature{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -28961,7 +29031,7 @@ func (x *RosterSignature) String() string {
 func (*RosterSignature) ProtoMessage() {}
 
 func (x *RosterSignature) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[345]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -28974,7 +29044,7 @@ func (x *RosterSignature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RosterSignature.ProtoReflect.Descriptor instead.
 func (*RosterSignature) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{345}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{346}
 }
 
 func (x *RosterSignature) GetCustodian() string {
@@ -29010,7 +29080,7 @@ type Roster struct {
 
 func (x *Roster) Reset() {
 	*x = Roster{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29022,7 +29092,7 @@ func (x *Roster) String() string {
 func (*Roster) ProtoMessage() {}
 
 func (x *Roster) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[346]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29035,7 +29105,7 @@ func (x *Roster) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Roster.ProtoReflect.Descriptor instead.
 func (*Roster) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{346}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{347}
 }
 
 func (x *Roster) GetVersion() uint32 {
@@ -29130,7 +29200,7 @@ type StartChangeRequest struct {
 
 func (x *StartChangeRequest) Reset() {
 	*x = StartChangeRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29142,7 +29212,7 @@ func (x *StartChangeRequest) String() string {
 func (*StartChangeRequest) ProtoMessage() {}
 
 func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[347]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29155,7 +29225,7 @@ func (x *StartChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartChangeRequest.ProtoReflect.Descriptor instead.
 func (*StartChangeRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{347}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{348}
 }
 
 func (x *StartChangeRequest) GetRequestId() string {
@@ -29220,7 +29290,7 @@ type ConsentRequest struct {
 
 func (x *ConsentRequest) Reset() {
 	*x = ConsentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29232,7 +29302,7 @@ func (x *ConsentRequest) String() string {
 func (*ConsentRequest) ProtoMessage() {}
 
 func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[348]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29245,7 +29315,7 @@ func (x *ConsentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsentRequest.ProtoReflect.Descriptor instead.
 func (*ConsentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{348}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{349}
 }
 
 func (x *ConsentRequest) GetCeremony() string {
@@ -29295,7 +29365,7 @@ type RetireMasterRequest struct {
 
 func (x *RetireMasterRequest) Reset() {
 	*x = RetireMasterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29307,7 +29377,7 @@ func (x *RetireMasterRequest) String() string {
 func (*RetireMasterRequest) ProtoMessage() {}
 
 func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[349]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29320,7 +29390,7 @@ func (x *RetireMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterRequest.ProtoReflect.Descriptor instead.
 func (*RetireMasterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{349}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{350}
 }
 
 func (x *RetireMasterRequest) GetRequestId() string {
@@ -29361,7 +29431,7 @@ type RetireMasterReply struct {
 
 func (x *RetireMasterReply) Reset() {
 	*x = RetireMasterReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29373,7 +29443,7 @@ func (x *RetireMasterReply) String() string {
 func (*RetireMasterReply) ProtoMessage() {}
 
 func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[350]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29386,7 +29456,7 @@ func (x *RetireMasterReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireMasterReply.ProtoReflect.Descriptor instead.
 func (*RetireMasterReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{350}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{351}
 }
 
 func (x *RetireMasterReply) GetRotation() *Rotation {
@@ -29423,7 +29493,7 @@ type Rotation struct {
 
 func (x *Rotation) Reset() {
 	*x = Rotation{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29435,7 +29505,7 @@ func (x *Rotation) String() string {
 func (*Rotation) ProtoMessage() {}
 
 func (x *Rotation) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[351]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29448,7 +29518,7 @@ func (x *Rotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rotation.ProtoReflect.Descriptor instead.
 func (*Rotation) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{351}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{352}
 }
 
 func (x *Rotation) GetFormerGeneration() uint32 {
@@ -29524,7 +29594,7 @@ type GetMinutesRequest struct {
 
 func (x *GetMinutesRequest) Reset() {
 	*x = GetMinutesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29536,7 +29606,7 @@ func (x *GetMinutesRequest) String() string {
 func (*GetMinutesRequest) ProtoMessage() {}
 
 func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[352]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29549,7 +29619,7 @@ func (x *GetMinutesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesRequest.ProtoReflect.Descriptor instead.
 func (*GetMinutesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{352}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{353}
 }
 
 func (x *GetMinutesRequest) GetId() string {
@@ -29576,7 +29646,7 @@ type GetMinutesReply struct {
 
 func (x *GetMinutesReply) Reset() {
 	*x = GetMinutesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29588,7 +29658,7 @@ func (x *GetMinutesReply) String() string {
 func (*GetMinutesReply) ProtoMessage() {}
 
 func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[353]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29601,7 +29671,7 @@ func (x *GetMinutesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMinutesReply.ProtoReflect.Descriptor instead.
 func (*GetMinutesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{353}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{354}
 }
 
 func (x *GetMinutesReply) GetMinutes() []byte {
@@ -29630,7 +29700,7 @@ type DrillRequest struct {
 
 func (x *DrillRequest) Reset() {
 	*x = DrillRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29642,7 +29712,7 @@ func (x *DrillRequest) String() string {
 func (*DrillRequest) ProtoMessage() {}
 
 func (x *DrillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[354]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29655,7 +29725,7 @@ func (x *DrillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillRequest.ProtoReflect.Descriptor instead.
 func (*DrillRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{354}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{355}
 }
 
 func (x *DrillRequest) GetRequestId() string {
@@ -29698,7 +29768,7 @@ type CustodianDrill struct {
 
 func (x *CustodianDrill) Reset() {
 	*x = CustodianDrill{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29710,7 +29780,7 @@ func (x *CustodianDrill) String() string {
 func (*CustodianDrill) ProtoMessage() {}
 
 func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[355]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29723,7 +29793,7 @@ func (x *CustodianDrill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustodianDrill.ProtoReflect.Descriptor instead.
 func (*CustodianDrill) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{355}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{356}
 }
 
 func (x *CustodianDrill) GetCustodian() string {
@@ -29760,7 +29830,7 @@ type StartGenesisRequest struct {
 
 func (x *StartGenesisRequest) Reset() {
 	*x = StartGenesisRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29772,7 +29842,7 @@ func (x *StartGenesisRequest) String() string {
 func (*StartGenesisRequest) ProtoMessage() {}
 
 func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[356]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29785,7 +29855,7 @@ func (x *StartGenesisRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartGenesisRequest.ProtoReflect.Descriptor instead.
 func (*StartGenesisRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{356}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{357}
 }
 
 func (x *StartGenesisRequest) GetRequestId() string {
@@ -29841,7 +29911,7 @@ type CommitEntropyRequest struct {
 
 func (x *CommitEntropyRequest) Reset() {
 	*x = CommitEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29853,7 +29923,7 @@ func (x *CommitEntropyRequest) String() string {
 func (*CommitEntropyRequest) ProtoMessage() {}
 
 func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[357]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29866,7 +29936,7 @@ func (x *CommitEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitEntropyRequest.ProtoReflect.Descriptor instead.
 func (*CommitEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{357}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{358}
 }
 
 func (x *CommitEntropyRequest) GetRequestId() string {
@@ -29937,7 +30007,7 @@ type RevealEntropyRequest struct {
 
 func (x *RevealEntropyRequest) Reset() {
 	*x = RevealEntropyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -29949,7 +30019,7 @@ func (x *RevealEntropyRequest) String() string {
 func (*RevealEntropyRequest) ProtoMessage() {}
 
 func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[358]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -29962,7 +30032,7 @@ func (x *RevealEntropyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevealEntropyRequest.ProtoReflect.Descriptor instead.
 func (*RevealEntropyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{358}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{359}
 }
 
 func (x *RevealEntropyRequest) GetCeremony() string {
@@ -30005,7 +30075,7 @@ type AcknowledgeShareRequest struct {
 
 func (x *AcknowledgeShareRequest) Reset() {
 	*x = AcknowledgeShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30017,7 +30087,7 @@ func (x *AcknowledgeShareRequest) String() string {
 func (*AcknowledgeShareRequest) ProtoMessage() {}
 
 func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[359]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30030,7 +30100,7 @@ func (x *AcknowledgeShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeShareRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{359}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{360}
 }
 
 func (x *AcknowledgeShareRequest) GetRequestId() string {
@@ -30073,7 +30143,7 @@ type StartUnsealRequest struct {
 
 func (x *StartUnsealRequest) Reset() {
 	*x = StartUnsealRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30085,7 +30155,7 @@ func (x *StartUnsealRequest) String() string {
 func (*StartUnsealRequest) ProtoMessage() {}
 
 func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[360]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30098,7 +30168,7 @@ func (x *StartUnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartUnsealRequest.ProtoReflect.Descriptor instead.
 func (*StartUnsealRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{360}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{361}
 }
 
 func (x *StartUnsealRequest) GetRequestId() string {
@@ -30139,7 +30209,7 @@ type SealedNodeShare struct {
 
 func (x *SealedNodeShare) Reset() {
 	*x = SealedNodeShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30151,7 +30221,7 @@ func (x *SealedNodeShare) String() string {
 func (*SealedNodeShare) ProtoMessage() {}
 
 func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[361]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30164,7 +30234,7 @@ func (x *SealedNodeShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedNodeShare.ProtoReflect.Descriptor instead.
 func (*SealedNodeShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{361}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{362}
 }
 
 func (x *SealedNodeShare) GetNode() string {
@@ -30193,7 +30263,7 @@ type SubmitShareRequest struct {
 
 func (x *SubmitShareRequest) Reset() {
 	*x = SubmitShareRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30205,7 +30275,7 @@ func (x *SubmitShareRequest) String() string {
 func (*SubmitShareRequest) ProtoMessage() {}
 
 func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[362]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30218,7 +30288,7 @@ func (x *SubmitShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareRequest.ProtoReflect.Descriptor instead.
 func (*SubmitShareRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{362}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{363}
 }
 
 func (x *SubmitShareRequest) GetCeremony() string {
@@ -30260,7 +30330,7 @@ type SubmitShareReply struct {
 
 func (x *SubmitShareReply) Reset() {
 	*x = SubmitShareReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30272,7 +30342,7 @@ func (x *SubmitShareReply) String() string {
 func (*SubmitShareReply) ProtoMessage() {}
 
 func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[363]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30285,7 +30355,7 @@ func (x *SubmitShareReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitShareReply.ProtoReflect.Descriptor instead.
 func (*SubmitShareReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{363}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{364}
 }
 
 func (x *SubmitShareReply) GetVerdicts() []*NodeVerdict {
@@ -30323,7 +30393,7 @@ type NodeVerdict struct {
 
 func (x *NodeVerdict) Reset() {
 	*x = NodeVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30335,7 +30405,7 @@ func (x *NodeVerdict) String() string {
 func (*NodeVerdict) ProtoMessage() {}
 
 func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[364]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30348,7 +30418,7 @@ func (x *NodeVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeVerdict.ProtoReflect.Descriptor instead.
 func (*NodeVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{364}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{365}
 }
 
 func (x *NodeVerdict) GetNode() string {
@@ -30404,7 +30474,7 @@ type AbortCeremonyRequest struct {
 
 func (x *AbortCeremonyRequest) Reset() {
 	*x = AbortCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30416,7 +30486,7 @@ func (x *AbortCeremonyRequest) String() string {
 func (*AbortCeremonyRequest) ProtoMessage() {}
 
 func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[365]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30429,7 +30499,7 @@ func (x *AbortCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*AbortCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{365}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{366}
 }
 
 func (x *AbortCeremonyRequest) GetRequestId() string {
@@ -30465,7 +30535,7 @@ type StartRosterRequest struct {
 
 func (x *StartRosterRequest) Reset() {
 	*x = StartRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[367]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30477,7 +30547,7 @@ func (x *StartRosterRequest) String() string {
 func (*StartRosterRequest) ProtoMessage() {}
 
 func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[366]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[367]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30490,7 +30560,7 @@ func (x *StartRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRosterRequest.ProtoReflect.Descriptor instead.
 func (*StartRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{366}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{367}
 }
 
 func (x *StartRosterRequest) GetRequestId() string {
@@ -30533,7 +30603,7 @@ type SignRosterRequest struct {
 
 func (x *SignRosterRequest) Reset() {
 	*x = SignRosterRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[367]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[368]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30545,7 +30615,7 @@ func (x *SignRosterRequest) String() string {
 func (*SignRosterRequest) ProtoMessage() {}
 
 func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[367]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[368]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30558,7 +30628,7 @@ func (x *SignRosterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignRosterRequest.ProtoReflect.Descriptor instead.
 func (*SignRosterRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{367}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{368}
 }
 
 func (x *SignRosterRequest) GetRequestId() string {
@@ -30604,7 +30674,7 @@ type StartAppointmentRequest struct {
 
 func (x *StartAppointmentRequest) Reset() {
 	*x = StartAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[368]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[369]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30616,7 +30686,7 @@ func (x *StartAppointmentRequest) String() string {
 func (*StartAppointmentRequest) ProtoMessage() {}
 
 func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[368]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[369]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30629,7 +30699,7 @@ func (x *StartAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*StartAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{368}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{369}
 }
 
 func (x *StartAppointmentRequest) GetRequestId() string {
@@ -30686,7 +30756,7 @@ type ApproverRequest struct {
 
 func (x *ApproverRequest) Reset() {
 	*x = ApproverRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[369]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[370]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30698,7 +30768,7 @@ func (x *ApproverRequest) String() string {
 func (*ApproverRequest) ProtoMessage() {}
 
 func (x *ApproverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[369]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[370]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30711,7 +30781,7 @@ func (x *ApproverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproverRequest.ProtoReflect.Descriptor instead.
 func (*ApproverRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{369}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{370}
 }
 
 func (x *ApproverRequest) GetRole() string {
@@ -30746,7 +30816,7 @@ type Reappointment struct {
 
 func (x *Reappointment) Reset() {
 	*x = Reappointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[370]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[371]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30758,7 +30828,7 @@ func (x *Reappointment) String() string {
 func (*Reappointment) ProtoMessage() {}
 
 func (x *Reappointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[370]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[371]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30771,7 +30841,7 @@ func (x *Reappointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reappointment.ProtoReflect.Descriptor instead.
 func (*Reappointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{370}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{371}
 }
 
 func (x *Reappointment) GetRecord() *Certificate {
@@ -30800,7 +30870,7 @@ type SignAppointmentRequest struct {
 
 func (x *SignAppointmentRequest) Reset() {
 	*x = SignAppointmentRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[371]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[372]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30812,7 +30882,7 @@ func (x *SignAppointmentRequest) String() string {
 func (*SignAppointmentRequest) ProtoMessage() {}
 
 func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[371]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[372]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30825,7 +30895,7 @@ func (x *SignAppointmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignAppointmentRequest.ProtoReflect.Descriptor instead.
 func (*SignAppointmentRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{371}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{372}
 }
 
 func (x *SignAppointmentRequest) GetRequestId() string {
@@ -30870,7 +30940,7 @@ type Appointment struct {
 
 func (x *Appointment) Reset() {
 	*x = Appointment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[372]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[373]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30882,7 +30952,7 @@ func (x *Appointment) String() string {
 func (*Appointment) ProtoMessage() {}
 
 func (x *Appointment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[372]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[373]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30895,7 +30965,7 @@ func (x *Appointment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appointment.ProtoReflect.Descriptor instead.
 func (*Appointment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{372}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{373}
 }
 
 func (x *Appointment) GetRecord() *Certificate {
@@ -30950,7 +31020,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[373]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[374]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -30962,7 +31032,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[373]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[374]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -30975,7 +31045,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{373}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{374}
 }
 
 func (x *GetCeremonyRequest) GetId() string {
@@ -31001,7 +31071,7 @@ type ListCeremoniesRequest struct {
 
 func (x *ListCeremoniesRequest) Reset() {
 	*x = ListCeremoniesRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[374]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[375]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31013,7 +31083,7 @@ func (x *ListCeremoniesRequest) String() string {
 func (*ListCeremoniesRequest) ProtoMessage() {}
 
 func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[374]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[375]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31026,7 +31096,7 @@ func (x *ListCeremoniesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesRequest.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{374}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{375}
 }
 
 func (x *ListCeremoniesRequest) GetPurpose() string {
@@ -31046,7 +31116,7 @@ type ListCeremoniesReply struct {
 
 func (x *ListCeremoniesReply) Reset() {
 	*x = ListCeremoniesReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[375]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[376]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31058,7 +31128,7 @@ func (x *ListCeremoniesReply) String() string {
 func (*ListCeremoniesReply) ProtoMessage() {}
 
 func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[375]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[376]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31071,7 +31141,7 @@ func (x *ListCeremoniesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCeremoniesReply.ProtoReflect.Descriptor instead.
 func (*ListCeremoniesReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{375}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{376}
 }
 
 func (x *ListCeremoniesReply) GetCeremonies() []*Ceremony {
@@ -31098,7 +31168,7 @@ type CeremonyReply struct {
 
 func (x *CeremonyReply) Reset() {
 	*x = CeremonyReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[376]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[377]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31110,7 +31180,7 @@ func (x *CeremonyReply) String() string {
 func (*CeremonyReply) ProtoMessage() {}
 
 func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[376]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[377]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31123,7 +31193,7 @@ func (x *CeremonyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyReply.ProtoReflect.Descriptor instead.
 func (*CeremonyReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{376}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{377}
 }
 
 func (x *CeremonyReply) GetCeremony() *Ceremony {
@@ -31167,7 +31237,7 @@ type Ceremony struct {
 
 func (x *Ceremony) Reset() {
 	*x = Ceremony{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[377]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[378]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31179,7 +31249,7 @@ func (x *Ceremony) String() string {
 func (*Ceremony) ProtoMessage() {}
 
 func (x *Ceremony) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[377]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[378]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31192,7 +31262,7 @@ func (x *Ceremony) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ceremony.ProtoReflect.Descriptor instead.
 func (*Ceremony) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{377}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{378}
 }
 
 func (x *Ceremony) GetId() string {
@@ -31341,7 +31411,7 @@ type CeremonyStep struct {
 
 func (x *CeremonyStep) Reset() {
 	*x = CeremonyStep{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[378]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[379]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31353,7 +31423,7 @@ func (x *CeremonyStep) String() string {
 func (*CeremonyStep) ProtoMessage() {}
 
 func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[378]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[379]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31366,7 +31436,7 @@ func (x *CeremonyStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStep.ProtoReflect.Descriptor instead.
 func (*CeremonyStep) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{378}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{379}
 }
 
 func (x *CeremonyStep) GetAt() *timestamppb.Timestamp {
@@ -31417,7 +31487,7 @@ type EntropyCommitment struct {
 
 func (x *EntropyCommitment) Reset() {
 	*x = EntropyCommitment{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[379]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[380]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31429,7 +31499,7 @@ func (x *EntropyCommitment) String() string {
 func (*EntropyCommitment) ProtoMessage() {}
 
 func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[379]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[380]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31442,7 +31512,7 @@ func (x *EntropyCommitment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntropyCommitment.ProtoReflect.Descriptor instead.
 func (*EntropyCommitment) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{379}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{380}
 }
 
 func (x *EntropyCommitment) GetCustodian() string {
@@ -31494,7 +31564,7 @@ type Deal struct {
 
 func (x *Deal) Reset() {
 	*x = Deal{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[380]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[381]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31506,7 +31576,7 @@ func (x *Deal) String() string {
 func (*Deal) ProtoMessage() {}
 
 func (x *Deal) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[380]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[381]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31519,7 +31589,7 @@ func (x *Deal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deal.ProtoReflect.Descriptor instead.
 func (*Deal) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{380}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{381}
 }
 
 func (x *Deal) GetGeneration() uint32 {
@@ -31574,7 +31644,7 @@ type SealedShare struct {
 
 func (x *SealedShare) Reset() {
 	*x = SealedShare{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[381]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[382]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31586,7 +31656,7 @@ func (x *SealedShare) String() string {
 func (*SealedShare) ProtoMessage() {}
 
 func (x *SealedShare) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[381]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[382]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31599,7 +31669,7 @@ func (x *SealedShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedShare.ProtoReflect.Descriptor instead.
 func (*SealedShare) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{381}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{382}
 }
 
 func (x *SealedShare) GetCustodian() string {
@@ -31629,7 +31699,7 @@ type ShareVerdict struct {
 
 func (x *ShareVerdict) Reset() {
 	*x = ShareVerdict{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[382]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[383]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31641,7 +31711,7 @@ func (x *ShareVerdict) String() string {
 func (*ShareVerdict) ProtoMessage() {}
 
 func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[382]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[383]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31654,7 +31724,7 @@ func (x *ShareVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareVerdict.ProtoReflect.Descriptor instead.
 func (*ShareVerdict) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{382}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{383}
 }
 
 func (x *ShareVerdict) GetCustodian() string {
@@ -31704,7 +31774,7 @@ type CardOffer struct {
 
 func (x *CardOffer) Reset() {
 	*x = CardOffer{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[383]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[384]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31716,7 +31786,7 @@ func (x *CardOffer) String() string {
 func (*CardOffer) ProtoMessage() {}
 
 func (x *CardOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[383]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[384]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31729,7 +31799,7 @@ func (x *CardOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CardOffer.ProtoReflect.Descriptor instead.
 func (*CardOffer) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{383}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{384}
 }
 
 func (x *CardOffer) GetTicket() []byte {
@@ -31762,7 +31832,7 @@ type CollectCardsRequest struct {
 
 func (x *CollectCardsRequest) Reset() {
 	*x = CollectCardsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[384]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[385]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31774,7 +31844,7 @@ func (x *CollectCardsRequest) String() string {
 func (*CollectCardsRequest) ProtoMessage() {}
 
 func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[384]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[385]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31787,7 +31857,7 @@ func (x *CollectCardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsRequest.ProtoReflect.Descriptor instead.
 func (*CollectCardsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{384}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{385}
 }
 
 func (x *CollectCardsRequest) GetTickets() [][]byte {
@@ -31807,7 +31877,7 @@ type CollectCardsReply struct {
 
 func (x *CollectCardsReply) Reset() {
 	*x = CollectCardsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[385]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[386]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31819,7 +31889,7 @@ func (x *CollectCardsReply) String() string {
 func (*CollectCardsReply) ProtoMessage() {}
 
 func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[385]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[386]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31832,7 +31902,7 @@ func (x *CollectCardsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCardsReply.ProtoReflect.Descriptor instead.
 func (*CollectCardsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{385}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{386}
 }
 
 func (x *CollectCardsReply) GetOffers() []*CardOffer {
@@ -31858,7 +31928,7 @@ type OfferCardRequest struct {
 
 func (x *OfferCardRequest) Reset() {
 	*x = OfferCardRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[386]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[387]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31870,7 +31940,7 @@ func (x *OfferCardRequest) String() string {
 func (*OfferCardRequest) ProtoMessage() {}
 
 func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[386]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[387]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31883,7 +31953,7 @@ func (x *OfferCardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardRequest.ProtoReflect.Descriptor instead.
 func (*OfferCardRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{386}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{387}
 }
 
 func (x *OfferCardRequest) GetOffer() *CardOffer {
@@ -31905,7 +31975,7 @@ type OfferCardReply struct {
 
 func (x *OfferCardReply) Reset() {
 	*x = OfferCardReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[387]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[388]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31917,7 +31987,7 @@ func (x *OfferCardReply) String() string {
 func (*OfferCardReply) ProtoMessage() {}
 
 func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[387]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[388]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31930,7 +32000,7 @@ func (x *OfferCardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCardReply.ProtoReflect.Descriptor instead.
 func (*OfferCardReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{387}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{388}
 }
 
 func (x *OfferCardReply) GetAccepted() bool {
@@ -31969,7 +32039,7 @@ type GetRostersRequest struct {
 
 func (x *GetRostersRequest) Reset() {
 	*x = GetRostersRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[388]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[389]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -31981,7 +32051,7 @@ func (x *GetRostersRequest) String() string {
 func (*GetRostersRequest) ProtoMessage() {}
 
 func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[388]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[389]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -31994,7 +32064,7 @@ func (x *GetRostersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersRequest.ProtoReflect.Descriptor instead.
 func (*GetRostersRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{388}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{389}
 }
 
 type GetRostersReply struct {
@@ -32012,7 +32082,7 @@ type GetRostersReply struct {
 
 func (x *GetRostersReply) Reset() {
 	*x = GetRostersReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[389]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[390]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -32024,7 +32094,7 @@ func (x *GetRostersReply) String() string {
 func (*GetRostersReply) ProtoMessage() {}
 
 func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[389]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[390]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -32037,7 +32107,7 @@ func (x *GetRostersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRostersReply.ProtoReflect.Descriptor instead.
 func (*GetRostersReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{389}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{390}
 }
 
 func (x *GetRostersReply) GetClusterId() string {
@@ -32094,7 +32164,7 @@ type HybridKey struct {
 
 func (x *HybridKey) Reset() {
 	*x = HybridKey{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[390]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[391]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -32106,7 +32176,7 @@ func (x *HybridKey) String() string {
 func (*HybridKey) ProtoMessage() {}
 
 func (x *HybridKey) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[390]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[391]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -32119,7 +32189,7 @@ func (x *HybridKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HybridKey.ProtoReflect.Descriptor instead.
 func (*HybridKey) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{390}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{391}
 }
 
 func (x *HybridKey) GetNode() string {
@@ -32152,7 +32222,7 @@ type GetViewsRequest struct {
 
 func (x *GetViewsRequest) Reset() {
 	*x = GetViewsRequest{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[391]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[392]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -32164,7 +32234,7 @@ func (x *GetViewsRequest) String() string {
 func (*GetViewsRequest) ProtoMessage() {}
 
 func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[391]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[392]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -32177,7 +32247,7 @@ func (x *GetViewsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsRequest.ProtoReflect.Descriptor instead.
 func (*GetViewsRequest) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{391}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{392}
 }
 
 func (x *GetViewsRequest) GetNonce() []byte {
@@ -32198,7 +32268,7 @@ type GetViewsReply struct {
 
 func (x *GetViewsReply) Reset() {
 	*x = GetViewsReply{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[392]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[393]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -32210,7 +32280,7 @@ func (x *GetViewsReply) String() string {
 func (*GetViewsReply) ProtoMessage() {}
 
 func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[392]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[393]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -32223,7 +32293,7 @@ func (x *GetViewsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetViewsReply.ProtoReflect.Descriptor instead.
 func (*GetViewsReply) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{392}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{393}
 }
 
 func (x *GetViewsReply) GetViews() []*NodeView {
@@ -32260,7 +32330,7 @@ type SealMode struct {
 
 func (x *SealMode) Reset() {
 	*x = SealMode{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[393]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[394]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -32272,7 +32342,7 @@ func (x *SealMode) String() string {
 func (*SealMode) ProtoMessage() {}
 
 func (x *SealMode) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[393]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[394]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -32285,7 +32355,7 @@ func (x *SealMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealMode.ProtoReflect.Descriptor instead.
 func (*SealMode) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{393}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{394}
 }
 
 func (x *SealMode) GetNode() string {
@@ -32331,7 +32401,7 @@ type NodeView struct {
 
 func (x *NodeView) Reset() {
 	*x = NodeView{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[394]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[395]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -32343,7 +32413,7 @@ func (x *NodeView) String() string {
 func (*NodeView) ProtoMessage() {}
 
 func (x *NodeView) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[394]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[395]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -32356,7 +32426,7 @@ func (x *NodeView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeView.ProtoReflect.Descriptor instead.
 func (*NodeView) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{394}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{395}
 }
 
 func (x *NodeView) GetNode() string {
@@ -32411,7 +32481,7 @@ type ViewMember struct {
 
 func (x *ViewMember) Reset() {
 	*x = ViewMember{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[395]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[396]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -32423,7 +32493,7 @@ func (x *ViewMember) String() string {
 func (*ViewMember) ProtoMessage() {}
 
 func (x *ViewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[395]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[396]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -32436,7 +32506,7 @@ func (x *ViewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewMember.ProtoReflect.Descriptor instead.
 func (*ViewMember) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{395}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{396}
 }
 
 func (x *ViewMember) GetNode() *RosterNode {
@@ -32469,7 +32539,7 @@ type Master struct {
 
 func (x *Master) Reset() {
 	*x = Master{}
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[396]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[397]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -32481,7 +32551,7 @@ func (x *Master) String() string {
 func (*Master) ProtoMessage() {}
 
 func (x *Master) ProtoReflect() protoreflect.Message {
-	mi := &file_transport_vaultpb_vault_proto_msgTypes[396]
+	mi := &file_transport_vaultpb_vault_proto_msgTypes[397]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -32494,7 +32564,7 @@ func (x *Master) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Master.ProtoReflect.Descriptor instead.
 func (*Master) Descriptor() ([]byte, []int) {
-	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{396}
+	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{397}
 }
 
 func (x *Master) GetGeneration() uint32 {
@@ -35129,10 +35199,15 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10GetIssuerRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\x0etemplates_only\x18( \x01(\bR\rtemplatesOnly\x12\x14\n" +
-	"\x05local\x18) \x01(\bR\x05local\"V\n" +
+	"\x05local\x18) \x01(\bR\x05local\"\x9d\x01\n" +
 	"\vIssuerReply\x121\n" +
 	"\x06issuer\x18\x01 \x01(\v2\x19.conclave.vault.v1.IssuerR\x06issuer\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"P\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12E\n" +
+	"\tunrevoked\x18\x03 \x03(\v2'.conclave.vault.v1.UnrevokedCertificateR\tunrevoked\"h\n" +
+	"\x14UnrevokedCertificate\x12\x16\n" +
+	"\x06parent\x18\x01 \x01(\tR\x06parent\x12\x16\n" +
+	"\x06serial\x18\x02 \x01(\tR\x06serial\x12 \n" +
+	"\vcertificate\x18\x03 \x01(\tR\vcertificate\"P\n" +
 	"\x12ListIssuersRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -35850,7 +35925,7 @@ func file_transport_vaultpb_vault_proto_rawDescGZIP() []byte {
 }
 
 var file_transport_vaultpb_vault_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 404)
+var file_transport_vaultpb_vault_proto_msgTypes = make([]protoimpl.MessageInfo, 405)
 var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(KeyAction)(0),                      // 0: conclave.vault.v1.KeyAction
 	(NodeAction)(0),                     // 1: conclave.vault.v1.NodeAction
@@ -36175,130 +36250,131 @@ var file_transport_vaultpb_vault_proto_goTypes = []any{
 	(*Issued)(nil),                      // 320: conclave.vault.v1.Issued
 	(*GetIssuerRequest)(nil),            // 321: conclave.vault.v1.GetIssuerRequest
 	(*IssuerReply)(nil),                 // 322: conclave.vault.v1.IssuerReply
-	(*ListIssuersRequest)(nil),          // 323: conclave.vault.v1.ListIssuersRequest
-	(*ListIssuersReply)(nil),            // 324: conclave.vault.v1.ListIssuersReply
-	(*CheckIssuerRequest)(nil),          // 325: conclave.vault.v1.CheckIssuerRequest
-	(*CheckIssuerReply)(nil),            // 326: conclave.vault.v1.CheckIssuerReply
-	(*SetIssuerRequest)(nil),            // 327: conclave.vault.v1.SetIssuerRequest
-	(*SetTemplateRequest)(nil),          // 328: conclave.vault.v1.SetTemplateRequest
-	(*DeleteTemplateRequest)(nil),       // 329: conclave.vault.v1.DeleteTemplateRequest
-	(*RequestCertificateRequest)(nil),   // 330: conclave.vault.v1.RequestCertificateRequest
-	(*RequestCertificateReply)(nil),     // 331: conclave.vault.v1.RequestCertificateReply
-	(*IssueAuthorityRequest)(nil),       // 332: conclave.vault.v1.IssueAuthorityRequest
-	(*IssueX509Request)(nil),            // 333: conclave.vault.v1.IssueX509Request
-	(*IssueSSHRequest)(nil),             // 334: conclave.vault.v1.IssueSSHRequest
-	(*IssueJWTRequest)(nil),             // 335: conclave.vault.v1.IssueJWTRequest
-	(*IssueJWTReply)(nil),               // 336: conclave.vault.v1.IssueJWTReply
-	(*IssuedReply)(nil),                 // 337: conclave.vault.v1.IssuedReply
-	(*RevokedAuthority)(nil),            // 338: conclave.vault.v1.RevokedAuthority
-	(*GetIssuedRequest)(nil),            // 339: conclave.vault.v1.GetIssuedRequest
-	(*ListIssuedRequest)(nil),           // 340: conclave.vault.v1.ListIssuedRequest
-	(*ListIssuedReply)(nil),             // 341: conclave.vault.v1.ListIssuedReply
-	(*RevokeIssuedRequest)(nil),         // 342: conclave.vault.v1.RevokeIssuedRequest
-	(*GetPublishedRequest)(nil),         // 343: conclave.vault.v1.GetPublishedRequest
-	(*GetPublishedReply)(nil),           // 344: conclave.vault.v1.GetPublishedReply
-	(*Custodian)(nil),                   // 345: conclave.vault.v1.Custodian
-	(*RosterNode)(nil),                  // 346: conclave.vault.v1.RosterNode
-	(*RosterSignature)(nil),             // 347: conclave.vault.v1.RosterSignature
-	(*Roster)(nil),                      // 348: conclave.vault.v1.Roster
-	(*StartChangeRequest)(nil),          // 349: conclave.vault.v1.StartChangeRequest
-	(*ConsentRequest)(nil),              // 350: conclave.vault.v1.ConsentRequest
-	(*RetireMasterRequest)(nil),         // 351: conclave.vault.v1.RetireMasterRequest
-	(*RetireMasterReply)(nil),           // 352: conclave.vault.v1.RetireMasterReply
-	(*Rotation)(nil),                    // 353: conclave.vault.v1.Rotation
-	(*GetMinutesRequest)(nil),           // 354: conclave.vault.v1.GetMinutesRequest
-	(*GetMinutesReply)(nil),             // 355: conclave.vault.v1.GetMinutesReply
-	(*DrillRequest)(nil),                // 356: conclave.vault.v1.DrillRequest
-	(*CustodianDrill)(nil),              // 357: conclave.vault.v1.CustodianDrill
-	(*StartGenesisRequest)(nil),         // 358: conclave.vault.v1.StartGenesisRequest
-	(*CommitEntropyRequest)(nil),        // 359: conclave.vault.v1.CommitEntropyRequest
-	(*RevealEntropyRequest)(nil),        // 360: conclave.vault.v1.RevealEntropyRequest
-	(*AcknowledgeShareRequest)(nil),     // 361: conclave.vault.v1.AcknowledgeShareRequest
-	(*StartUnsealRequest)(nil),          // 362: conclave.vault.v1.StartUnsealRequest
-	(*SealedNodeShare)(nil),             // 363: conclave.vault.v1.SealedNodeShare
-	(*SubmitShareRequest)(nil),          // 364: conclave.vault.v1.SubmitShareRequest
-	(*SubmitShareReply)(nil),            // 365: conclave.vault.v1.SubmitShareReply
-	(*NodeVerdict)(nil),                 // 366: conclave.vault.v1.NodeVerdict
-	(*AbortCeremonyRequest)(nil),        // 367: conclave.vault.v1.AbortCeremonyRequest
-	(*StartRosterRequest)(nil),          // 368: conclave.vault.v1.StartRosterRequest
-	(*SignRosterRequest)(nil),           // 369: conclave.vault.v1.SignRosterRequest
-	(*StartAppointmentRequest)(nil),     // 370: conclave.vault.v1.StartAppointmentRequest
-	(*ApproverRequest)(nil),             // 371: conclave.vault.v1.ApproverRequest
-	(*Reappointment)(nil),               // 372: conclave.vault.v1.Reappointment
-	(*SignAppointmentRequest)(nil),      // 373: conclave.vault.v1.SignAppointmentRequest
-	(*Appointment)(nil),                 // 374: conclave.vault.v1.Appointment
-	(*GetCeremonyRequest)(nil),          // 375: conclave.vault.v1.GetCeremonyRequest
-	(*ListCeremoniesRequest)(nil),       // 376: conclave.vault.v1.ListCeremoniesRequest
-	(*ListCeremoniesReply)(nil),         // 377: conclave.vault.v1.ListCeremoniesReply
-	(*CeremonyReply)(nil),               // 378: conclave.vault.v1.CeremonyReply
-	(*Ceremony)(nil),                    // 379: conclave.vault.v1.Ceremony
-	(*CeremonyStep)(nil),                // 380: conclave.vault.v1.CeremonyStep
-	(*EntropyCommitment)(nil),           // 381: conclave.vault.v1.EntropyCommitment
-	(*Deal)(nil),                        // 382: conclave.vault.v1.Deal
-	(*SealedShare)(nil),                 // 383: conclave.vault.v1.SealedShare
-	(*ShareVerdict)(nil),                // 384: conclave.vault.v1.ShareVerdict
-	(*CardOffer)(nil),                   // 385: conclave.vault.v1.CardOffer
-	(*CollectCardsRequest)(nil),         // 386: conclave.vault.v1.CollectCardsRequest
-	(*CollectCardsReply)(nil),           // 387: conclave.vault.v1.CollectCardsReply
-	(*OfferCardRequest)(nil),            // 388: conclave.vault.v1.OfferCardRequest
-	(*OfferCardReply)(nil),              // 389: conclave.vault.v1.OfferCardReply
-	(*GetRostersRequest)(nil),           // 390: conclave.vault.v1.GetRostersRequest
-	(*GetRostersReply)(nil),             // 391: conclave.vault.v1.GetRostersReply
-	(*HybridKey)(nil),                   // 392: conclave.vault.v1.HybridKey
-	(*GetViewsRequest)(nil),             // 393: conclave.vault.v1.GetViewsRequest
-	(*GetViewsReply)(nil),               // 394: conclave.vault.v1.GetViewsReply
-	(*SealMode)(nil),                    // 395: conclave.vault.v1.SealMode
-	(*NodeView)(nil),                    // 396: conclave.vault.v1.NodeView
-	(*ViewMember)(nil),                  // 397: conclave.vault.v1.ViewMember
-	(*Master)(nil),                      // 398: conclave.vault.v1.Master
-	nil,                                 // 399: conclave.vault.v1.ResolveKeyRequest.ContextEntry
-	nil,                                 // 400: conclave.vault.v1.ItemError.MetadataEntry
-	nil,                                 // 401: conclave.vault.v1.EncryptRequest.ContextEntry
-	nil,                                 // 402: conclave.vault.v1.DecryptRequest.ContextEntry
-	nil,                                 // 403: conclave.vault.v1.RewrapRequest.ContextEntry
-	nil,                                 // 404: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
-	nil,                                 // 405: conclave.vault.v1.ExplainRequest.ContextEntry
-	(*timestamppb.Timestamp)(nil),       // 406: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 407: google.protobuf.Duration
+	(*UnrevokedCertificate)(nil),        // 323: conclave.vault.v1.UnrevokedCertificate
+	(*ListIssuersRequest)(nil),          // 324: conclave.vault.v1.ListIssuersRequest
+	(*ListIssuersReply)(nil),            // 325: conclave.vault.v1.ListIssuersReply
+	(*CheckIssuerRequest)(nil),          // 326: conclave.vault.v1.CheckIssuerRequest
+	(*CheckIssuerReply)(nil),            // 327: conclave.vault.v1.CheckIssuerReply
+	(*SetIssuerRequest)(nil),            // 328: conclave.vault.v1.SetIssuerRequest
+	(*SetTemplateRequest)(nil),          // 329: conclave.vault.v1.SetTemplateRequest
+	(*DeleteTemplateRequest)(nil),       // 330: conclave.vault.v1.DeleteTemplateRequest
+	(*RequestCertificateRequest)(nil),   // 331: conclave.vault.v1.RequestCertificateRequest
+	(*RequestCertificateReply)(nil),     // 332: conclave.vault.v1.RequestCertificateReply
+	(*IssueAuthorityRequest)(nil),       // 333: conclave.vault.v1.IssueAuthorityRequest
+	(*IssueX509Request)(nil),            // 334: conclave.vault.v1.IssueX509Request
+	(*IssueSSHRequest)(nil),             // 335: conclave.vault.v1.IssueSSHRequest
+	(*IssueJWTRequest)(nil),             // 336: conclave.vault.v1.IssueJWTRequest
+	(*IssueJWTReply)(nil),               // 337: conclave.vault.v1.IssueJWTReply
+	(*IssuedReply)(nil),                 // 338: conclave.vault.v1.IssuedReply
+	(*RevokedAuthority)(nil),            // 339: conclave.vault.v1.RevokedAuthority
+	(*GetIssuedRequest)(nil),            // 340: conclave.vault.v1.GetIssuedRequest
+	(*ListIssuedRequest)(nil),           // 341: conclave.vault.v1.ListIssuedRequest
+	(*ListIssuedReply)(nil),             // 342: conclave.vault.v1.ListIssuedReply
+	(*RevokeIssuedRequest)(nil),         // 343: conclave.vault.v1.RevokeIssuedRequest
+	(*GetPublishedRequest)(nil),         // 344: conclave.vault.v1.GetPublishedRequest
+	(*GetPublishedReply)(nil),           // 345: conclave.vault.v1.GetPublishedReply
+	(*Custodian)(nil),                   // 346: conclave.vault.v1.Custodian
+	(*RosterNode)(nil),                  // 347: conclave.vault.v1.RosterNode
+	(*RosterSignature)(nil),             // 348: conclave.vault.v1.RosterSignature
+	(*Roster)(nil),                      // 349: conclave.vault.v1.Roster
+	(*StartChangeRequest)(nil),          // 350: conclave.vault.v1.StartChangeRequest
+	(*ConsentRequest)(nil),              // 351: conclave.vault.v1.ConsentRequest
+	(*RetireMasterRequest)(nil),         // 352: conclave.vault.v1.RetireMasterRequest
+	(*RetireMasterReply)(nil),           // 353: conclave.vault.v1.RetireMasterReply
+	(*Rotation)(nil),                    // 354: conclave.vault.v1.Rotation
+	(*GetMinutesRequest)(nil),           // 355: conclave.vault.v1.GetMinutesRequest
+	(*GetMinutesReply)(nil),             // 356: conclave.vault.v1.GetMinutesReply
+	(*DrillRequest)(nil),                // 357: conclave.vault.v1.DrillRequest
+	(*CustodianDrill)(nil),              // 358: conclave.vault.v1.CustodianDrill
+	(*StartGenesisRequest)(nil),         // 359: conclave.vault.v1.StartGenesisRequest
+	(*CommitEntropyRequest)(nil),        // 360: conclave.vault.v1.CommitEntropyRequest
+	(*RevealEntropyRequest)(nil),        // 361: conclave.vault.v1.RevealEntropyRequest
+	(*AcknowledgeShareRequest)(nil),     // 362: conclave.vault.v1.AcknowledgeShareRequest
+	(*StartUnsealRequest)(nil),          // 363: conclave.vault.v1.StartUnsealRequest
+	(*SealedNodeShare)(nil),             // 364: conclave.vault.v1.SealedNodeShare
+	(*SubmitShareRequest)(nil),          // 365: conclave.vault.v1.SubmitShareRequest
+	(*SubmitShareReply)(nil),            // 366: conclave.vault.v1.SubmitShareReply
+	(*NodeVerdict)(nil),                 // 367: conclave.vault.v1.NodeVerdict
+	(*AbortCeremonyRequest)(nil),        // 368: conclave.vault.v1.AbortCeremonyRequest
+	(*StartRosterRequest)(nil),          // 369: conclave.vault.v1.StartRosterRequest
+	(*SignRosterRequest)(nil),           // 370: conclave.vault.v1.SignRosterRequest
+	(*StartAppointmentRequest)(nil),     // 371: conclave.vault.v1.StartAppointmentRequest
+	(*ApproverRequest)(nil),             // 372: conclave.vault.v1.ApproverRequest
+	(*Reappointment)(nil),               // 373: conclave.vault.v1.Reappointment
+	(*SignAppointmentRequest)(nil),      // 374: conclave.vault.v1.SignAppointmentRequest
+	(*Appointment)(nil),                 // 375: conclave.vault.v1.Appointment
+	(*GetCeremonyRequest)(nil),          // 376: conclave.vault.v1.GetCeremonyRequest
+	(*ListCeremoniesRequest)(nil),       // 377: conclave.vault.v1.ListCeremoniesRequest
+	(*ListCeremoniesReply)(nil),         // 378: conclave.vault.v1.ListCeremoniesReply
+	(*CeremonyReply)(nil),               // 379: conclave.vault.v1.CeremonyReply
+	(*Ceremony)(nil),                    // 380: conclave.vault.v1.Ceremony
+	(*CeremonyStep)(nil),                // 381: conclave.vault.v1.CeremonyStep
+	(*EntropyCommitment)(nil),           // 382: conclave.vault.v1.EntropyCommitment
+	(*Deal)(nil),                        // 383: conclave.vault.v1.Deal
+	(*SealedShare)(nil),                 // 384: conclave.vault.v1.SealedShare
+	(*ShareVerdict)(nil),                // 385: conclave.vault.v1.ShareVerdict
+	(*CardOffer)(nil),                   // 386: conclave.vault.v1.CardOffer
+	(*CollectCardsRequest)(nil),         // 387: conclave.vault.v1.CollectCardsRequest
+	(*CollectCardsReply)(nil),           // 388: conclave.vault.v1.CollectCardsReply
+	(*OfferCardRequest)(nil),            // 389: conclave.vault.v1.OfferCardRequest
+	(*OfferCardReply)(nil),              // 390: conclave.vault.v1.OfferCardReply
+	(*GetRostersRequest)(nil),           // 391: conclave.vault.v1.GetRostersRequest
+	(*GetRostersReply)(nil),             // 392: conclave.vault.v1.GetRostersReply
+	(*HybridKey)(nil),                   // 393: conclave.vault.v1.HybridKey
+	(*GetViewsRequest)(nil),             // 394: conclave.vault.v1.GetViewsRequest
+	(*GetViewsReply)(nil),               // 395: conclave.vault.v1.GetViewsReply
+	(*SealMode)(nil),                    // 396: conclave.vault.v1.SealMode
+	(*NodeView)(nil),                    // 397: conclave.vault.v1.NodeView
+	(*ViewMember)(nil),                  // 398: conclave.vault.v1.ViewMember
+	(*Master)(nil),                      // 399: conclave.vault.v1.Master
+	nil,                                 // 400: conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	nil,                                 // 401: conclave.vault.v1.ItemError.MetadataEntry
+	nil,                                 // 402: conclave.vault.v1.EncryptRequest.ContextEntry
+	nil,                                 // 403: conclave.vault.v1.DecryptRequest.ContextEntry
+	nil,                                 // 404: conclave.vault.v1.RewrapRequest.ContextEntry
+	nil,                                 // 405: conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	nil,                                 // 406: conclave.vault.v1.ExplainRequest.ContextEntry
+	(*timestamppb.Timestamp)(nil),       // 407: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 408: google.protobuf.Duration
 }
 var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 0: conclave.vault.v1.CreateKeyRequest.labels:type_name -> conclave.vault.v1.Label
-	406, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	406, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	407, // 1: conclave.vault.v1.CreateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	407, // 2: conclave.vault.v1.CreateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	41,  // 3: conclave.vault.v1.CreateKeyRequest.links:type_name -> conclave.vault.v1.Link
-	407, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
-	406, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
+	408, // 4: conclave.vault.v1.CreateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	407, // 5: conclave.vault.v1.ImportKeyReply.expires_at:type_name -> google.protobuf.Timestamp
 	3,   // 6: conclave.vault.v1.ImportKeyRequest.key:type_name -> conclave.vault.v1.CreateKeyRequest
-	406, // 7: conclave.vault.v1.KeyCopy.exported_at:type_name -> google.protobuf.Timestamp
-	407, // 8: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
+	407, // 7: conclave.vault.v1.KeyCopy.exported_at:type_name -> google.protobuf.Timestamp
+	408, // 8: conclave.vault.v1.ListKeysRequest.due_within:type_name -> google.protobuf.Duration
 	70,  // 9: conclave.vault.v1.ListKeysReply.items:type_name -> conclave.vault.v1.Key
-	406, // 10: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	407, // 10: conclave.vault.v1.RotateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
 	15,  // 11: conclave.vault.v1.Object.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 12: conclave.vault.v1.Object.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	406, // 13: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
-	406, // 14: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
-	406, // 15: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
-	406, // 16: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
-	406, // 17: conclave.vault.v1.Object.initial_at:type_name -> google.protobuf.Timestamp
+	407, // 13: conclave.vault.v1.Object.activate_at:type_name -> google.protobuf.Timestamp
+	407, // 14: conclave.vault.v1.Object.deactivate_at:type_name -> google.protobuf.Timestamp
+	407, // 15: conclave.vault.v1.Object.destroyed_at:type_name -> google.protobuf.Timestamp
+	407, // 16: conclave.vault.v1.Object.changed_at:type_name -> google.protobuf.Timestamp
+	407, // 17: conclave.vault.v1.Object.initial_at:type_name -> google.protobuf.Timestamp
 	15,  // 18: conclave.vault.v1.CreateObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 19: conclave.vault.v1.CreateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	406, // 20: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	406, // 21: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	407, // 20: conclave.vault.v1.CreateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	407, // 21: conclave.vault.v1.CreateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	70,  // 22: conclave.vault.v1.ObjectReply.key:type_name -> conclave.vault.v1.Key
 	15,  // 23: conclave.vault.v1.FetchObjectReply.content:type_name -> conclave.vault.v1.ObjectContent
-	406, // 24: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
-	406, // 25: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
+	407, // 24: conclave.vault.v1.LocateObjectsRequest.created_from:type_name -> google.protobuf.Timestamp
+	407, // 25: conclave.vault.v1.LocateObjectsRequest.created_until:type_name -> google.protobuf.Timestamp
 	16,  // 26: conclave.vault.v1.LocateObjectsRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
 	16,  // 27: conclave.vault.v1.UpdateObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	406, // 28: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	406, // 29: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	407, // 28: conclave.vault.v1.UpdateObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	407, // 29: conclave.vault.v1.UpdateObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
 	15,  // 30: conclave.vault.v1.ImportObjectRequest.content:type_name -> conclave.vault.v1.ObjectContent
 	16,  // 31: conclave.vault.v1.ImportObjectRequest.attributes:type_name -> conclave.vault.v1.ObjectAttribute
-	406, // 32: conclave.vault.v1.ImportObjectRequest.initial_at:type_name -> google.protobuf.Timestamp
-	406, // 33: conclave.vault.v1.ImportObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
-	406, // 34: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	407, // 35: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
-	407, // 36: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
+	407, // 32: conclave.vault.v1.ImportObjectRequest.initial_at:type_name -> google.protobuf.Timestamp
+	407, // 33: conclave.vault.v1.ImportObjectRequest.activate_at:type_name -> google.protobuf.Timestamp
+	407, // 34: conclave.vault.v1.ImportObjectRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	408, // 35: conclave.vault.v1.Mount.default_lease:type_name -> google.protobuf.Duration
+	408, // 36: conclave.vault.v1.Mount.max_lease:type_name -> google.protobuf.Duration
 	2,   // 37: conclave.vault.v1.Mount.options:type_name -> conclave.vault.v1.Label
 	2,   // 38: conclave.vault.v1.Mount.settings:type_name -> conclave.vault.v1.Label
 	33,  // 39: conclave.vault.v1.GetMountReply.mount:type_name -> conclave.vault.v1.Mount
@@ -36307,122 +36383,122 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	2,   // 42: conclave.vault.v1.UpdateKeyRequest.set_labels:type_name -> conclave.vault.v1.Label
 	41,  // 43: conclave.vault.v1.UpdateKeyRequest.add_links:type_name -> conclave.vault.v1.Link
 	41,  // 44: conclave.vault.v1.UpdateKeyRequest.remove_links:type_name -> conclave.vault.v1.Link
-	406, // 45: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
-	406, // 46: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
-	407, // 47: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
+	407, // 45: conclave.vault.v1.UpdateKeyRequest.activate_at:type_name -> google.protobuf.Timestamp
+	407, // 46: conclave.vault.v1.UpdateKeyRequest.deactivate_at:type_name -> google.protobuf.Timestamp
+	408, // 47: conclave.vault.v1.UpdateKeyRequest.rotate_every:type_name -> google.protobuf.Duration
 	0,   // 48: conclave.vault.v1.ChangeKeyRequest.action:type_name -> conclave.vault.v1.KeyAction
-	406, // 49: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
-	407, // 50: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
+	407, // 49: conclave.vault.v1.ChangeKeyRequest.occurred_at:type_name -> google.protobuf.Timestamp
+	408, // 50: conclave.vault.v1.ChangeKeyRequest.after:type_name -> google.protobuf.Duration
 	70,  // 51: conclave.vault.v1.SignOffReply.key:type_name -> conclave.vault.v1.Key
 	84,  // 52: conclave.vault.v1.SignOffReply.needs:type_name -> conclave.vault.v1.Approval
 	45,  // 53: conclave.vault.v1.SignOffReply.skipped:type_name -> conclave.vault.v1.SkippedVersion
 	46,  // 54: conclave.vault.v1.SignOffReply.destructions:type_name -> conclave.vault.v1.AutoDestruction
 	46,  // 55: conclave.vault.v1.SignOffReply.waiting:type_name -> conclave.vault.v1.AutoDestruction
-	406, // 56: conclave.vault.v1.SkippedVersion.at:type_name -> google.protobuf.Timestamp
-	406, // 57: conclave.vault.v1.AutoDestruction.at:type_name -> google.protobuf.Timestamp
-	406, // 58: conclave.vault.v1.RetireVersionsRequest.replaced_before:type_name -> google.protobuf.Timestamp
-	406, // 59: conclave.vault.v1.RetireVersionsRequest.destroy_from:type_name -> google.protobuf.Timestamp
+	407, // 56: conclave.vault.v1.SkippedVersion.at:type_name -> google.protobuf.Timestamp
+	407, // 57: conclave.vault.v1.AutoDestruction.at:type_name -> google.protobuf.Timestamp
+	407, // 58: conclave.vault.v1.RetireVersionsRequest.replaced_before:type_name -> google.protobuf.Timestamp
+	407, // 59: conclave.vault.v1.RetireVersionsRequest.destroy_from:type_name -> google.protobuf.Timestamp
 	52,  // 60: conclave.vault.v1.RetirementReply.report:type_name -> conclave.vault.v1.RetirementReport
 	84,  // 61: conclave.vault.v1.RetirementReply.needs:type_name -> conclave.vault.v1.Approval
-	406, // 62: conclave.vault.v1.RetirementReport.stops_from:type_name -> google.protobuf.Timestamp
-	406, // 63: conclave.vault.v1.RetirementReport.destroy_from:type_name -> google.protobuf.Timestamp
-	406, // 64: conclave.vault.v1.RetirementReport.destroy_until:type_name -> google.protobuf.Timestamp
+	407, // 62: conclave.vault.v1.RetirementReport.stops_from:type_name -> google.protobuf.Timestamp
+	407, // 63: conclave.vault.v1.RetirementReport.destroy_from:type_name -> google.protobuf.Timestamp
+	407, // 64: conclave.vault.v1.RetirementReport.destroy_until:type_name -> google.protobuf.Timestamp
 	54,  // 65: conclave.vault.v1.RetirementReport.recently_used:type_name -> conclave.vault.v1.RetiredVersion
 	53,  // 66: conclave.vault.v1.RetirementReport.skips:type_name -> conclave.vault.v1.RetirementSkips
 	54,  // 67: conclave.vault.v1.RetirementReport.skipped:type_name -> conclave.vault.v1.RetiredVersion
 	54,  // 68: conclave.vault.v1.RetirementSkips.first:type_name -> conclave.vault.v1.RetiredVersion
-	406, // 69: conclave.vault.v1.RetiredVersion.at:type_name -> google.protobuf.Timestamp
-	406, // 70: conclave.vault.v1.VersionFinish.at:type_name -> google.protobuf.Timestamp
-	406, // 71: conclave.vault.v1.VersionFinish.signed_off_at:type_name -> google.protobuf.Timestamp
-	406, // 72: conclave.vault.v1.VersionFinish.withdrawn_at:type_name -> google.protobuf.Timestamp
-	406, // 73: conclave.vault.v1.VersionFinish.kept_at:type_name -> google.protobuf.Timestamp
-	406, // 74: conclave.vault.v1.VersionFate.stops_at:type_name -> google.protobuf.Timestamp
-	406, // 75: conclave.vault.v1.VersionFate.destroy_at:type_name -> google.protobuf.Timestamp
-	407, // 76: conclave.vault.v1.VersionFate.stops_after:type_name -> google.protobuf.Duration
-	407, // 77: conclave.vault.v1.VersionFate.destroyed_after:type_name -> google.protobuf.Duration
-	406, // 78: conclave.vault.v1.VersionFate.protected_until:type_name -> google.protobuf.Timestamp
-	406, // 79: conclave.vault.v1.VersionFate.needed_until:type_name -> google.protobuf.Timestamp
+	407, // 69: conclave.vault.v1.RetiredVersion.at:type_name -> google.protobuf.Timestamp
+	407, // 70: conclave.vault.v1.VersionFinish.at:type_name -> google.protobuf.Timestamp
+	407, // 71: conclave.vault.v1.VersionFinish.signed_off_at:type_name -> google.protobuf.Timestamp
+	407, // 72: conclave.vault.v1.VersionFinish.withdrawn_at:type_name -> google.protobuf.Timestamp
+	407, // 73: conclave.vault.v1.VersionFinish.kept_at:type_name -> google.protobuf.Timestamp
+	407, // 74: conclave.vault.v1.VersionFate.stops_at:type_name -> google.protobuf.Timestamp
+	407, // 75: conclave.vault.v1.VersionFate.destroy_at:type_name -> google.protobuf.Timestamp
+	408, // 76: conclave.vault.v1.VersionFate.stops_after:type_name -> google.protobuf.Duration
+	408, // 77: conclave.vault.v1.VersionFate.destroyed_after:type_name -> google.protobuf.Duration
+	407, // 78: conclave.vault.v1.VersionFate.protected_until:type_name -> google.protobuf.Timestamp
+	407, // 79: conclave.vault.v1.VersionFate.needed_until:type_name -> google.protobuf.Timestamp
 	84,  // 80: conclave.vault.v1.CheckKeyChangeReply.needs:type_name -> conclave.vault.v1.Approval
 	70,  // 81: conclave.vault.v1.CheckKeyChangeReply.key:type_name -> conclave.vault.v1.Key
-	407, // 82: conclave.vault.v1.ListDependantsRequest.ending_within:type_name -> google.protobuf.Duration
-	407, // 83: conclave.vault.v1.ListDependantsRequest.idle_for:type_name -> google.protobuf.Duration
+	408, // 82: conclave.vault.v1.ListDependantsRequest.ending_within:type_name -> google.protobuf.Duration
+	408, // 83: conclave.vault.v1.ListDependantsRequest.idle_for:type_name -> google.protobuf.Duration
 	61,  // 84: conclave.vault.v1.ListDependantsReply.items:type_name -> conclave.vault.v1.VersionDependants
 	63,  // 85: conclave.vault.v1.VersionDependants.callers:type_name -> conclave.vault.v1.VersionCaller
-	406, // 86: conclave.vault.v1.VersionDependants.last_used_at:type_name -> google.protobuf.Timestamp
-	406, // 87: conclave.vault.v1.VersionDependants.recorded_since:type_name -> google.protobuf.Timestamp
+	407, // 86: conclave.vault.v1.VersionDependants.last_used_at:type_name -> google.protobuf.Timestamp
+	407, // 87: conclave.vault.v1.VersionDependants.recorded_since:type_name -> google.protobuf.Timestamp
 	64,  // 88: conclave.vault.v1.VersionDependants.gaps:type_name -> conclave.vault.v1.RecordGap
-	406, // 89: conclave.vault.v1.VersionDependants.certificates_expire_at:type_name -> google.protobuf.Timestamp
+	407, // 89: conclave.vault.v1.VersionDependants.certificates_expire_at:type_name -> google.protobuf.Timestamp
 	9,   // 90: conclave.vault.v1.VersionDependants.copies:type_name -> conclave.vault.v1.KeyCopy
 	65,  // 91: conclave.vault.v1.VersionDependants.ends:type_name -> conclave.vault.v1.VersionEnd
 	63,  // 92: conclave.vault.v1.VersionDependants.earlier_callers:type_name -> conclave.vault.v1.VersionCaller
 	62,  // 93: conclave.vault.v1.VersionDependants.remainder:type_name -> conclave.vault.v1.VersionRemainder
 	56,  // 94: conclave.vault.v1.VersionDependants.finish:type_name -> conclave.vault.v1.VersionFinish
-	406, // 95: conclave.vault.v1.VersionDependants.late_write_at:type_name -> google.protobuf.Timestamp
-	406, // 96: conclave.vault.v1.VersionDependants.unmoved_write_at:type_name -> google.protobuf.Timestamp
+	407, // 95: conclave.vault.v1.VersionDependants.late_write_at:type_name -> google.protobuf.Timestamp
+	407, // 96: conclave.vault.v1.VersionDependants.unmoved_write_at:type_name -> google.protobuf.Timestamp
 	57,  // 97: conclave.vault.v1.VersionDependants.fate:type_name -> conclave.vault.v1.VersionFate
-	406, // 98: conclave.vault.v1.VersionCaller.first:type_name -> google.protobuf.Timestamp
-	406, // 99: conclave.vault.v1.VersionCaller.last:type_name -> google.protobuf.Timestamp
-	406, // 100: conclave.vault.v1.RecordGap.from:type_name -> google.protobuf.Timestamp
-	406, // 101: conclave.vault.v1.RecordGap.to:type_name -> google.protobuf.Timestamp
-	406, // 102: conclave.vault.v1.VersionEnd.at:type_name -> google.protobuf.Timestamp
-	399, // 103: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
+	407, // 98: conclave.vault.v1.VersionCaller.first:type_name -> google.protobuf.Timestamp
+	407, // 99: conclave.vault.v1.VersionCaller.last:type_name -> google.protobuf.Timestamp
+	407, // 100: conclave.vault.v1.RecordGap.from:type_name -> google.protobuf.Timestamp
+	407, // 101: conclave.vault.v1.RecordGap.to:type_name -> google.protobuf.Timestamp
+	407, // 102: conclave.vault.v1.VersionEnd.at:type_name -> google.protobuf.Timestamp
+	400, // 103: conclave.vault.v1.ResolveKeyRequest.context:type_name -> conclave.vault.v1.ResolveKeyRequest.ContextEntry
 	70,  // 104: conclave.vault.v1.KeyReply.key:type_name -> conclave.vault.v1.Key
 	69,  // 105: conclave.vault.v1.KeyReply.still_admitted:type_name -> conclave.vault.v1.StillAdmitted
 	2,   // 106: conclave.vault.v1.Key.labels:type_name -> conclave.vault.v1.Label
-	406, // 107: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
+	407, // 107: conclave.vault.v1.Key.created_at:type_name -> google.protobuf.Timestamp
 	73,  // 108: conclave.vault.v1.Key.versions:type_name -> conclave.vault.v1.KeyVersion
 	95,  // 109: conclave.vault.v1.Key.barrier:type_name -> conclave.vault.v1.Barrier
 	41,  // 110: conclave.vault.v1.Key.links:type_name -> conclave.vault.v1.Link
 	75,  // 111: conclave.vault.v1.Key.budget:type_name -> conclave.vault.v1.KeyBudget
-	406, // 112: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
-	407, // 113: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
-	406, // 114: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
+	407, // 112: conclave.vault.v1.Key.uses_known_since:type_name -> google.protobuf.Timestamp
+	408, // 113: conclave.vault.v1.Key.rotate_every:type_name -> google.protobuf.Duration
+	407, // 114: conclave.vault.v1.Key.next_rotation_at:type_name -> google.protobuf.Timestamp
 	17,  // 115: conclave.vault.v1.Key.object:type_name -> conclave.vault.v1.Object
 	9,   // 116: conclave.vault.v1.Key.copies:type_name -> conclave.vault.v1.KeyCopy
 	72,  // 117: conclave.vault.v1.Key.skipped_controls:type_name -> conclave.vault.v1.SkippedControl
 	71,  // 118: conclave.vault.v1.Key.steps:type_name -> conclave.vault.v1.KeyStep
-	406, // 119: conclave.vault.v1.KeyStep.until:type_name -> google.protobuf.Timestamp
-	406, // 120: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
-	406, // 121: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
-	406, // 122: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
-	406, // 123: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
-	406, // 124: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
-	406, // 125: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
-	406, // 126: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
-	406, // 127: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
-	406, // 128: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
+	407, // 119: conclave.vault.v1.KeyStep.until:type_name -> google.protobuf.Timestamp
+	407, // 120: conclave.vault.v1.KeyVersion.created_at:type_name -> google.protobuf.Timestamp
+	407, // 121: conclave.vault.v1.KeyVersion.activated_at:type_name -> google.protobuf.Timestamp
+	407, // 122: conclave.vault.v1.KeyVersion.changed_at:type_name -> google.protobuf.Timestamp
+	407, // 123: conclave.vault.v1.KeyVersion.compromised_at:type_name -> google.protobuf.Timestamp
+	407, // 124: conclave.vault.v1.KeyVersion.occurred_at:type_name -> google.protobuf.Timestamp
+	407, // 125: conclave.vault.v1.KeyVersion.destroy_at:type_name -> google.protobuf.Timestamp
+	407, // 126: conclave.vault.v1.KeyVersion.activate_at:type_name -> google.protobuf.Timestamp
+	407, // 127: conclave.vault.v1.KeyVersion.deactivate_at:type_name -> google.protobuf.Timestamp
+	407, // 128: conclave.vault.v1.KeyVersion.processing_ended_at:type_name -> google.protobuf.Timestamp
 	80,  // 129: conclave.vault.v1.KeyVersion.destruction:type_name -> conclave.vault.v1.Destruction
-	406, // 130: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
-	406, // 131: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
-	406, // 132: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
-	406, // 133: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
+	407, // 130: conclave.vault.v1.KeyVersion.last_used_at:type_name -> google.protobuf.Timestamp
+	407, // 131: conclave.vault.v1.KeyVersion.exported_at:type_name -> google.protobuf.Timestamp
+	407, // 132: conclave.vault.v1.KeyVersion.originator_period_ends_at:type_name -> google.protobuf.Timestamp
+	407, // 133: conclave.vault.v1.KeyVersion.recipient_period_ends_at:type_name -> google.protobuf.Timestamp
 	56,  // 134: conclave.vault.v1.KeyVersion.finish:type_name -> conclave.vault.v1.VersionFinish
 	57,  // 135: conclave.vault.v1.KeyVersion.fate:type_name -> conclave.vault.v1.VersionFate
-	407, // 136: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
+	408, // 136: conclave.vault.v1.UseLimit.per:type_name -> google.protobuf.Duration
 	74,  // 137: conclave.vault.v1.KeyBudget.limit:type_name -> conclave.vault.v1.UseLimit
 	76,  // 138: conclave.vault.v1.KeyBudget.reserved:type_name -> conclave.vault.v1.Reserve
-	406, // 139: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
-	406, // 140: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
+	407, // 139: conclave.vault.v1.KeyBudget.window_started_at:type_name -> google.protobuf.Timestamp
+	407, // 140: conclave.vault.v1.KeyBudget.renewed_at:type_name -> google.protobuf.Timestamp
 	74,  // 141: conclave.vault.v1.SetBudgetRequest.limit:type_name -> conclave.vault.v1.UseLimit
-	406, // 142: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
-	406, // 143: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
+	407, // 142: conclave.vault.v1.Destruction.begun_at:type_name -> google.protobuf.Timestamp
+	407, // 143: conclave.vault.v1.Destruction.done_at:type_name -> google.protobuf.Timestamp
 	81,  // 144: conclave.vault.v1.Destruction.receipts:type_name -> conclave.vault.v1.Receipt
-	406, // 145: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
-	407, // 146: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
-	407, // 147: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
-	407, // 148: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
+	407, // 145: conclave.vault.v1.Receipt.at:type_name -> google.protobuf.Timestamp
+	408, // 146: conclave.vault.v1.Class.originator_period:type_name -> google.protobuf.Duration
+	408, // 147: conclave.vault.v1.Class.recipient_period:type_name -> google.protobuf.Duration
+	408, // 148: conclave.vault.v1.Class.rotate_every:type_name -> google.protobuf.Duration
 	83,  // 149: conclave.vault.v1.Class.budget:type_name -> conclave.vault.v1.Budget
-	407, // 150: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
+	408, // 150: conclave.vault.v1.Class.min_destroy_wait:type_name -> google.protobuf.Duration
 	84,  // 151: conclave.vault.v1.Class.approvals:type_name -> conclave.vault.v1.Approval
-	407, // 152: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
-	406, // 153: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
-	407, // 154: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
-	407, // 155: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
-	407, // 156: conclave.vault.v1.Class.protect_in_use:type_name -> google.protobuf.Duration
-	407, // 157: conclave.vault.v1.Class.data_lifetime:type_name -> google.protobuf.Duration
-	407, // 158: conclave.vault.v1.Class.publish_before:type_name -> google.protobuf.Duration
-	407, // 159: conclave.vault.v1.Class.auto_destroy:type_name -> google.protobuf.Duration
-	407, // 160: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
+	408, // 152: conclave.vault.v1.Class.lease_duration:type_name -> google.protobuf.Duration
+	407, // 153: conclave.vault.v1.Class.created_at:type_name -> google.protobuf.Timestamp
+	408, // 154: conclave.vault.v1.Class.decrypt_without_quorum:type_name -> google.protobuf.Duration
+	408, // 155: conclave.vault.v1.Class.certificate_life:type_name -> google.protobuf.Duration
+	408, // 156: conclave.vault.v1.Class.protect_in_use:type_name -> google.protobuf.Duration
+	408, // 157: conclave.vault.v1.Class.data_lifetime:type_name -> google.protobuf.Duration
+	408, // 158: conclave.vault.v1.Class.publish_before:type_name -> google.protobuf.Duration
+	408, // 159: conclave.vault.v1.Class.auto_destroy:type_name -> google.protobuf.Duration
+	408, // 160: conclave.vault.v1.Budget.period:type_name -> google.protobuf.Duration
 	82,  // 161: conclave.vault.v1.CreateClassRequest.class:type_name -> conclave.vault.v1.Class
 	82,  // 162: conclave.vault.v1.ClassReply.class:type_name -> conclave.vault.v1.Class
 	82,  // 163: conclave.vault.v1.ListClassesReply.items:type_name -> conclave.vault.v1.Class
@@ -36431,7 +36507,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	94,  // 166: conclave.vault.v1.CheckClassReply.breaks:type_name -> conclave.vault.v1.ClassEffect
 	94,  // 167: conclave.vault.v1.CheckClassReply.follows:type_name -> conclave.vault.v1.ClassEffect
 	96,  // 168: conclave.vault.v1.Barrier.may_decrypt:type_name -> conclave.vault.v1.Grace
-	406, // 169: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
+	407, // 169: conclave.vault.v1.Grace.until:type_name -> google.protobuf.Timestamp
 	101, // 170: conclave.vault.v1.BatchRequest.items:type_name -> conclave.vault.v1.Item
 	102, // 171: conclave.vault.v1.BatchReply.items:type_name -> conclave.vault.v1.ItemReply
 	104, // 172: conclave.vault.v1.Item.sign:type_name -> conclave.vault.v1.SignRequest
@@ -36457,154 +36533,154 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	124, // 192: conclave.vault.v1.ItemReply.agree:type_name -> conclave.vault.v1.AgreeReply
 	126, // 193: conclave.vault.v1.ItemReply.encapsulate:type_name -> conclave.vault.v1.EncapsulateReply
 	128, // 194: conclave.vault.v1.ItemReply.decapsulate:type_name -> conclave.vault.v1.DecapsulateReply
-	400, // 195: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
-	401, // 196: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
+	401, // 195: conclave.vault.v1.ItemError.metadata:type_name -> conclave.vault.v1.ItemError.MetadataEntry
+	402, // 196: conclave.vault.v1.EncryptRequest.context:type_name -> conclave.vault.v1.EncryptRequest.ContextEntry
 	111, // 197: conclave.vault.v1.EncryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	402, // 198: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
+	403, // 198: conclave.vault.v1.DecryptRequest.context:type_name -> conclave.vault.v1.DecryptRequest.ContextEntry
 	111, // 199: conclave.vault.v1.DecryptRequest.bare:type_name -> conclave.vault.v1.Bare
-	403, // 200: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
+	404, // 200: conclave.vault.v1.RewrapRequest.context:type_name -> conclave.vault.v1.RewrapRequest.ContextEntry
 	111, // 201: conclave.vault.v1.RewrapRequest.bare:type_name -> conclave.vault.v1.Bare
-	404, // 202: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
+	405, // 202: conclave.vault.v1.GenerateDataKeyRequest.context:type_name -> conclave.vault.v1.GenerateDataKeyRequest.ContextEntry
 	111, // 203: conclave.vault.v1.GenerateDataKeyRequest.bare:type_name -> conclave.vault.v1.Bare
-	406, // 204: conclave.vault.v1.ReplicaComparison.began_at:type_name -> google.protobuf.Timestamp
+	407, // 204: conclave.vault.v1.ReplicaComparison.began_at:type_name -> google.protobuf.Timestamp
 	131, // 205: conclave.vault.v1.ReplicaComparison.skipped:type_name -> conclave.vault.v1.SkippedReplica
 	132, // 206: conclave.vault.v1.ReplicaComparison.groups:type_name -> conclave.vault.v1.ReplicaGroup
 	140, // 207: conclave.vault.v1.StatusReply.nodes:type_name -> conclave.vault.v1.NodeStatus
-	406, // 208: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
-	406, // 209: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
-	353, // 210: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
-	357, // 211: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
+	407, // 208: conclave.vault.v1.StatusReply.administrators_until:type_name -> google.protobuf.Timestamp
+	407, // 209: conclave.vault.v1.StatusReply.held_since:type_name -> google.protobuf.Timestamp
+	354, // 210: conclave.vault.v1.StatusReply.rotation:type_name -> conclave.vault.v1.Rotation
+	358, // 211: conclave.vault.v1.StatusReply.drills_overdue:type_name -> conclave.vault.v1.CustodianDrill
 	96,  // 212: conclave.vault.v1.StatusReply.may_decrypt:type_name -> conclave.vault.v1.Grace
 	137, // 213: conclave.vault.v1.StatusReply.alerts:type_name -> conclave.vault.v1.Alert
 	137, // 214: conclave.vault.v1.StatusReply.notices:type_name -> conclave.vault.v1.Alert
-	407, // 215: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
-	407, // 216: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
-	407, // 217: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
-	406, // 218: conclave.vault.v1.StatusReply.master_post_quantum_since:type_name -> google.protobuf.Timestamp
+	408, // 215: conclave.vault.v1.StatusReply.lease_length:type_name -> google.protobuf.Duration
+	408, // 216: conclave.vault.v1.StatusReply.revocation_wait:type_name -> google.protobuf.Duration
+	408, // 217: conclave.vault.v1.StatusReply.revocation_wait_low:type_name -> google.protobuf.Duration
+	407, // 218: conclave.vault.v1.StatusReply.master_post_quantum_since:type_name -> google.protobuf.Timestamp
 	130, // 219: conclave.vault.v1.StatusReply.replica_comparison:type_name -> conclave.vault.v1.ReplicaComparison
-	406, // 220: conclave.vault.v1.StatusReply.comparing_since:type_name -> google.protobuf.Timestamp
-	407, // 221: conclave.vault.v1.ListCalendarRequest.within:type_name -> google.protobuf.Duration
+	407, // 220: conclave.vault.v1.StatusReply.comparing_since:type_name -> google.protobuf.Timestamp
+	408, // 221: conclave.vault.v1.ListCalendarRequest.within:type_name -> google.protobuf.Duration
 	136, // 222: conclave.vault.v1.ListCalendarReply.items:type_name -> conclave.vault.v1.CalendarEntry
-	406, // 223: conclave.vault.v1.CalendarEntry.ends_at:type_name -> google.protobuf.Timestamp
-	406, // 224: conclave.vault.v1.CalendarEntry.last_used_at:type_name -> google.protobuf.Timestamp
-	406, // 225: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
+	407, // 223: conclave.vault.v1.CalendarEntry.ends_at:type_name -> google.protobuf.Timestamp
+	407, // 224: conclave.vault.v1.CalendarEntry.last_used_at:type_name -> google.protobuf.Timestamp
+	407, // 225: conclave.vault.v1.Alert.since:type_name -> google.protobuf.Timestamp
 	138, // 226: conclave.vault.v1.Alert.event:type_name -> conclave.vault.v1.AlertEvent
-	406, // 227: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
+	407, // 227: conclave.vault.v1.AlertEvent.last_at:type_name -> google.protobuf.Timestamp
 	144, // 228: conclave.vault.v1.NodeStatus.backup:type_name -> conclave.vault.v1.BackupStatus
-	407, // 229: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
-	406, // 230: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
+	408, // 229: conclave.vault.v1.NodeStatus.disk_full_in:type_name -> google.protobuf.Duration
+	407, // 230: conclave.vault.v1.NodeStatus.restarted_at:type_name -> google.protobuf.Timestamp
 	143, // 231: conclave.vault.v1.NodeStatus.links:type_name -> conclave.vault.v1.NodeLink
 	142, // 232: conclave.vault.v1.NodeStatus.fitness:type_name -> conclave.vault.v1.NodeFitness
 	141, // 233: conclave.vault.v1.NodeStatus.host_checks:type_name -> conclave.vault.v1.HostCheck
-	407, // 234: conclave.vault.v1.NodeFitness.disk_latency:type_name -> google.protobuf.Duration
-	407, // 235: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
-	406, // 236: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	407, // 237: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
+	408, // 234: conclave.vault.v1.NodeFitness.disk_latency:type_name -> google.protobuf.Duration
+	408, // 235: conclave.vault.v1.NodeLink.round_trip:type_name -> google.protobuf.Duration
+	407, // 236: conclave.vault.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	408, // 237: conclave.vault.v1.BackupStatus.every:type_name -> google.protobuf.Duration
 	147, // 238: conclave.vault.v1.RaiseFeatureLevelReply.postponed:type_name -> conclave.vault.v1.PostponedDestruction
-	406, // 239: conclave.vault.v1.PostponedDestruction.destroy_at:type_name -> google.protobuf.Timestamp
-	406, // 240: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
-	406, // 241: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
+	407, // 239: conclave.vault.v1.PostponedDestruction.destroy_at:type_name -> google.protobuf.Timestamp
+	407, // 240: conclave.vault.v1.ConfirmClockRequest.time:type_name -> google.protobuf.Timestamp
+	407, // 241: conclave.vault.v1.ConfirmClockReply.time:type_name -> google.protobuf.Timestamp
 	152, // 242: conclave.vault.v1.ListNodesReply.items:type_name -> conclave.vault.v1.Node
-	406, // 243: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
+	407, // 243: conclave.vault.v1.Node.joined_at:type_name -> google.protobuf.Timestamp
 	154, // 244: conclave.vault.v1.Node.lacks:type_name -> conclave.vault.v1.Lack
 	153, // 245: conclave.vault.v1.Node.capabilities:type_name -> conclave.vault.v1.Capability
-	407, // 246: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	406, // 247: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
-	407, // 248: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	408, // 246: conclave.vault.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	407, // 247: conclave.vault.v1.CreateJoinTokenReply.expires_at:type_name -> google.protobuf.Timestamp
+	408, // 248: conclave.vault.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
 	174, // 249: conclave.vault.v1.IssueCertificateReply.record:type_name -> conclave.vault.v1.Certificate
-	406, // 250: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
+	407, // 250: conclave.vault.v1.AuthorityReply.not_after:type_name -> google.protobuf.Timestamp
 	174, // 251: conclave.vault.v1.ListCertificatesReply.items:type_name -> conclave.vault.v1.Certificate
-	407, // 252: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	407, // 253: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
+	408, // 252: conclave.vault.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	408, // 253: conclave.vault.v1.CreateTokenRequest.max_ttl:type_name -> google.protobuf.Duration
 	173, // 254: conclave.vault.v1.TokenReply.token:type_name -> conclave.vault.v1.Token
 	173, // 255: conclave.vault.v1.ListTokensReply.items:type_name -> conclave.vault.v1.Token
 	174, // 256: conclave.vault.v1.ListOwnCredentialsReply.certificates:type_name -> conclave.vault.v1.Certificate
 	173, // 257: conclave.vault.v1.ListOwnCredentialsReply.tokens:type_name -> conclave.vault.v1.Token
-	406, // 258: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
-	406, // 259: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
-	406, // 260: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
-	407, // 261: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
-	406, // 262: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
-	406, // 263: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
-	406, // 264: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
-	407, // 265: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
+	407, // 258: conclave.vault.v1.Token.created_at:type_name -> google.protobuf.Timestamp
+	407, // 259: conclave.vault.v1.Token.expires_at:type_name -> google.protobuf.Timestamp
+	407, // 260: conclave.vault.v1.Token.renewable_until:type_name -> google.protobuf.Timestamp
+	408, // 261: conclave.vault.v1.Token.ttl:type_name -> google.protobuf.Duration
+	407, // 262: conclave.vault.v1.Token.factor_until:type_name -> google.protobuf.Timestamp
+	407, // 263: conclave.vault.v1.Certificate.not_before:type_name -> google.protobuf.Timestamp
+	407, // 264: conclave.vault.v1.Certificate.not_after:type_name -> google.protobuf.Timestamp
+	408, // 265: conclave.vault.v1.ForeignAuthority.max_life:type_name -> google.protobuf.Duration
 	176, // 266: conclave.vault.v1.ForeignAuthority.denied:type_name -> conclave.vault.v1.Denial
 	237, // 267: conclave.vault.v1.ForeignAuthority.provider:type_name -> conclave.vault.v1.Provider
-	406, // 268: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
+	407, // 268: conclave.vault.v1.Denial.at:type_name -> google.protobuf.Timestamp
 	175, // 269: conclave.vault.v1.TrustAuthorityRequest.authority:type_name -> conclave.vault.v1.ForeignAuthority
 	175, // 270: conclave.vault.v1.ListTrustedReply.items:type_name -> conclave.vault.v1.ForeignAuthority
 	1,   // 271: conclave.vault.v1.ChangeNodeRequest.action:type_name -> conclave.vault.v1.NodeAction
 	2,   // 272: conclave.vault.v1.Grant.context:type_name -> conclave.vault.v1.Label
-	407, // 273: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
-	406, // 274: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
-	406, // 275: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
-	406, // 276: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
+	408, // 273: conclave.vault.v1.Grant.review_after:type_name -> google.protobuf.Duration
+	407, // 274: conclave.vault.v1.Grant.made_at:type_name -> google.protobuf.Timestamp
+	407, // 275: conclave.vault.v1.Grant.review_by:type_name -> google.protobuf.Timestamp
+	407, // 276: conclave.vault.v1.Grant.reviewed_at:type_name -> google.protobuf.Timestamp
 	187, // 277: conclave.vault.v1.ChangeGrantsRequest.add:type_name -> conclave.vault.v1.Grant
 	187, // 278: conclave.vault.v1.ListGrantsReply.items:type_name -> conclave.vault.v1.Grant
-	406, // 279: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
+	407, // 279: conclave.vault.v1.GrantChange.time:type_name -> google.protobuf.Timestamp
 	187, // 280: conclave.vault.v1.GrantChange.grant:type_name -> conclave.vault.v1.Grant
 	191, // 281: conclave.vault.v1.ListGrantChangesReply.items:type_name -> conclave.vault.v1.GrantChange
-	407, // 282: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
+	408, // 282: conclave.vault.v1.StartReviewRequest.within:type_name -> google.protobuf.Duration
 	198, // 283: conclave.vault.v1.ListGroupsReply.items:type_name -> conclave.vault.v1.Membership
-	406, // 284: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
-	405, // 285: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
+	407, // 284: conclave.vault.v1.ExplainRequest.at:type_name -> google.protobuf.Timestamp
+	406, // 285: conclave.vault.v1.ExplainRequest.context:type_name -> conclave.vault.v1.ExplainRequest.ContextEntry
 	203, // 286: conclave.vault.v1.WhoCanReply.items:type_name -> conclave.vault.v1.Holder
-	406, // 287: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
+	407, // 287: conclave.vault.v1.ReplayUsesRequest.since:type_name -> google.protobuf.Timestamp
 	188, // 288: conclave.vault.v1.ReplayUsesRequest.grants:type_name -> conclave.vault.v1.ChangeGrantsRequest
 	90,  // 289: conclave.vault.v1.ReplayUsesRequest.class:type_name -> conclave.vault.v1.UpdateClassRequest
 	40,  // 290: conclave.vault.v1.ReplayUsesRequest.key_class:type_name -> conclave.vault.v1.SetKeyClassRequest
 	212, // 291: conclave.vault.v1.ReplayUsesReply.items:type_name -> conclave.vault.v1.UseSum
 	84,  // 292: conclave.vault.v1.ReplayUsesReply.needs:type_name -> conclave.vault.v1.Approval
 	265, // 293: conclave.vault.v1.ReplayUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	406, // 294: conclave.vault.v1.ReplayUsesReply.counted_since:type_name -> google.protobuf.Timestamp
+	407, // 294: conclave.vault.v1.ReplayUsesReply.counted_since:type_name -> google.protobuf.Timestamp
 	64,  // 295: conclave.vault.v1.ReplayUsesReply.gaps:type_name -> conclave.vault.v1.RecordGap
-	406, // 296: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
+	407, // 296: conclave.vault.v1.AnalyseIncidentRequest.since:type_name -> google.protobuf.Timestamp
 	208, // 297: conclave.vault.v1.AnalyseIncidentReply.steps:type_name -> conclave.vault.v1.IncidentStep
 	212, // 298: conclave.vault.v1.AnalyseIncidentReply.uses:type_name -> conclave.vault.v1.UseSum
 	265, // 299: conclave.vault.v1.AnalyseIncidentReply.uses_missing:type_name -> conclave.vault.v1.UnansweredNode
 	203, // 300: conclave.vault.v1.AnalyseIncidentReply.can:type_name -> conclave.vault.v1.Holder
-	406, // 301: conclave.vault.v1.AnalyseIncidentReply.uses_counted_since:type_name -> google.protobuf.Timestamp
+	407, // 301: conclave.vault.v1.AnalyseIncidentReply.uses_counted_since:type_name -> google.protobuf.Timestamp
 	211, // 302: conclave.vault.v1.AnalyseDismissalReply.items:type_name -> conclave.vault.v1.Remnant
-	406, // 303: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
+	407, // 303: conclave.vault.v1.UseSum.last:type_name -> google.protobuf.Timestamp
 	84,  // 304: conclave.vault.v1.RequireApprovalRequest.rule:type_name -> conclave.vault.v1.Approval
 	216, // 305: conclave.vault.v1.ListApprovalsReply.items:type_name -> conclave.vault.v1.ApprovalRule
 	221, // 306: conclave.vault.v1.ListRequestsReply.items:type_name -> conclave.vault.v1.ChangeRequest
 	221, // 307: conclave.vault.v1.RequestReply.request:type_name -> conclave.vault.v1.ChangeRequest
-	406, // 308: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
+	407, // 308: conclave.vault.v1.ChangeRequest.expires_at:type_name -> google.protobuf.Timestamp
 	222, // 309: conclave.vault.v1.ChangeRequest.quorums:type_name -> conclave.vault.v1.Quorum
 	223, // 310: conclave.vault.v1.ChangeRequest.consents:type_name -> conclave.vault.v1.Consent
-	406, // 311: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
-	407, // 312: conclave.vault.v1.ChangeRequest.destroys_after:type_name -> google.protobuf.Duration
-	406, // 313: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
+	407, // 311: conclave.vault.v1.ChangeRequest.ended_at:type_name -> google.protobuf.Timestamp
+	408, // 312: conclave.vault.v1.ChangeRequest.destroys_after:type_name -> google.protobuf.Duration
+	407, // 313: conclave.vault.v1.Consent.at:type_name -> google.protobuf.Timestamp
 	224, // 314: conclave.vault.v1.Consent.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
-	406, // 315: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
+	407, // 315: conclave.vault.v1.Passkey.added_at:type_name -> google.protobuf.Timestamp
 	225, // 316: conclave.vault.v1.ListPasskeysReply.items:type_name -> conclave.vault.v1.Passkey
 	224, // 317: conclave.vault.v1.DecideRequestRequest.passkey:type_name -> conclave.vault.v1.PasskeyAssertion
 	236, // 318: conclave.vault.v1.ListLockdownsReply.items:type_name -> conclave.vault.v1.Lockdown
-	406, // 319: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
+	407, // 319: conclave.vault.v1.Lockdown.since:type_name -> google.protobuf.Timestamp
 	2,   // 320: conclave.vault.v1.Provider.require:type_name -> conclave.vault.v1.Label
-	407, // 321: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
-	406, // 322: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
+	408, // 321: conclave.vault.v1.Provider.renewable_for:type_name -> google.protobuf.Duration
+	407, // 322: conclave.vault.v1.GetSelfReply.expires_at:type_name -> google.protobuf.Timestamp
 	173, // 323: conclave.vault.v1.GetSelfReply.token:type_name -> conclave.vault.v1.Token
 	244, // 324: conclave.vault.v1.GetSelfReply.security_keys:type_name -> conclave.vault.v1.SecurityKey
-	406, // 325: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
-	406, // 326: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
+	407, // 325: conclave.vault.v1.GetSelfReply.factor_until:type_name -> google.protobuf.Timestamp
+	407, // 326: conclave.vault.v1.SecurityKey.added_at:type_name -> google.protobuf.Timestamp
 	173, // 327: conclave.vault.v1.LoginReply.session:type_name -> conclave.vault.v1.Token
-	406, // 328: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
+	407, // 328: conclave.vault.v1.VerifyFactorReply.until:type_name -> google.protobuf.Timestamp
 	259, // 329: conclave.vault.v1.WatchReply.items:type_name -> conclave.vault.v1.Event
 	256, // 330: conclave.vault.v1.WatchReply.archived:type_name -> conclave.vault.v1.LogFloor
-	406, // 331: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	406, // 332: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	407, // 331: conclave.vault.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	407, // 332: conclave.vault.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
 	259, // 333: conclave.vault.v1.EventList.items:type_name -> conclave.vault.v1.Event
 	256, // 334: conclave.vault.v1.EventList.archived:type_name -> conclave.vault.v1.LogFloor
-	406, // 335: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
+	407, // 335: conclave.vault.v1.Event.time:type_name -> google.protobuf.Timestamp
 	262, // 336: conclave.vault.v1.ReadRecordsReply.records:type_name -> conclave.vault.v1.Record
-	406, // 337: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
-	406, // 338: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
+	407, // 337: conclave.vault.v1.ListUsesRequest.since:type_name -> google.protobuf.Timestamp
+	407, // 338: conclave.vault.v1.ListUsesRequest.until:type_name -> google.protobuf.Timestamp
 	266, // 339: conclave.vault.v1.ListUsesReply.items:type_name -> conclave.vault.v1.Use
 	265, // 340: conclave.vault.v1.ListUsesReply.unanswered:type_name -> conclave.vault.v1.UnansweredNode
-	406, // 341: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
-	406, // 342: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
+	407, // 341: conclave.vault.v1.Use.time:type_name -> google.protobuf.Timestamp
+	407, // 342: conclave.vault.v1.Use.since:type_name -> google.protobuf.Timestamp
 	269, // 343: conclave.vault.v1.TreeHeadsReply.heads:type_name -> conclave.vault.v1.TreeHead
 	256, // 344: conclave.vault.v1.TreeHead.floor:type_name -> conclave.vault.v1.LogFloor
 	256, // 345: conclave.vault.v1.CheckpointReply.floor:type_name -> conclave.vault.v1.LogFloor
@@ -36612,7 +36688,7 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	276, // 347: conclave.vault.v1.ProveKeyReply.items:type_name -> conclave.vault.v1.ProvenRecord
 	271, // 348: conclave.vault.v1.ProveEventsReply.checkpoint:type_name -> conclave.vault.v1.CheckpointReply
 	276, // 349: conclave.vault.v1.ProveEventsReply.items:type_name -> conclave.vault.v1.ProvenRecord
-	407, // 350: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
+	408, // 350: conclave.vault.v1.WalletRules.period:type_name -> google.protobuf.Duration
 	278, // 351: conclave.vault.v1.WalletRules.approvers:type_name -> conclave.vault.v1.WalletApprovers
 	279, // 352: conclave.vault.v1.WalletRules.chains:type_name -> conclave.vault.v1.ChainRules
 	280, // 353: conclave.vault.v1.ChainRules.fees:type_name -> conclave.vault.v1.FeeRules
@@ -36630,462 +36706,463 @@ var file_transport_vaultpb_vault_proto_depIdxs = []int32{
 	277, // 365: conclave.vault.v1.SetWalletRulesRequest.rules:type_name -> conclave.vault.v1.WalletRules
 	299, // 366: conclave.vault.v1.AddressListsReply.lists:type_name -> conclave.vault.v1.AddressList
 	301, // 367: conclave.vault.v1.SetWalletRescueRequest.rescue:type_name -> conclave.vault.v1.WalletRescue
-	407, // 368: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
+	408, // 368: conclave.vault.v1.WalletRescue.duration:type_name -> google.protobuf.Duration
 	302, // 369: conclave.vault.v1.WalletRescue.budgets:type_name -> conclave.vault.v1.RescueBudget
 	303, // 370: conclave.vault.v1.WalletRescue.calls:type_name -> conclave.vault.v1.RescueCall
-	406, // 371: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
+	407, // 371: conclave.vault.v1.WalletRescue.until:type_name -> google.protobuf.Timestamp
 	307, // 372: conclave.vault.v1.SignTransactionRequest.confirmation:type_name -> conclave.vault.v1.Confirmation
 	307, // 373: conclave.vault.v1.SignTransactionRequest.withdrawals:type_name -> conclave.vault.v1.Confirmation
-	406, // 374: conclave.vault.v1.SignTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
+	407, // 374: conclave.vault.v1.SignTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
 	286, // 375: conclave.vault.v1.CheckTransactionReply.limits:type_name -> conclave.vault.v1.LimitUse
-	406, // 376: conclave.vault.v1.CheckTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
+	407, // 376: conclave.vault.v1.CheckTransactionReply.expires_at:type_name -> google.protobuf.Timestamp
 	312, // 377: conclave.vault.v1.WalletHistoryReply.items:type_name -> conclave.vault.v1.SignedTransaction
 	315, // 378: conclave.vault.v1.WalletHistoryReply.allowances:type_name -> conclave.vault.v1.Allowance
 	256, // 379: conclave.vault.v1.WalletHistoryReply.archived:type_name -> conclave.vault.v1.LogFloor
-	406, // 380: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
+	407, // 380: conclave.vault.v1.SignedTransaction.time:type_name -> google.protobuf.Timestamp
 	314, // 381: conclave.vault.v1.SignedTransaction.payments:type_name -> conclave.vault.v1.WalletPayment
 	313, // 382: conclave.vault.v1.SignedTransaction.inputs:type_name -> conclave.vault.v1.WalletCoin
 	313, // 383: conclave.vault.v1.SignedTransaction.change:type_name -> conclave.vault.v1.WalletCoin
 	314, // 384: conclave.vault.v1.SignedTransaction.delegation:type_name -> conclave.vault.v1.WalletPayment
-	406, // 385: conclave.vault.v1.SignedTransaction.expires_at:type_name -> google.protobuf.Timestamp
-	406, // 386: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
+	407, // 385: conclave.vault.v1.SignedTransaction.expires_at:type_name -> google.protobuf.Timestamp
+	407, // 386: conclave.vault.v1.Allowance.time:type_name -> google.protobuf.Timestamp
 	318, // 387: conclave.vault.v1.Issuer.certificates:type_name -> conclave.vault.v1.IssuerCertificate
 	319, // 388: conclave.vault.v1.Issuer.templates:type_name -> conclave.vault.v1.Template
-	406, // 389: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
+	407, // 389: conclave.vault.v1.Issuer.not_after:type_name -> google.protobuf.Timestamp
 	317, // 390: conclave.vault.v1.Issuer.auto_renew:type_name -> conclave.vault.v1.IssuerRenewal
-	407, // 391: conclave.vault.v1.IssuerRenewal.life:type_name -> google.protobuf.Duration
-	406, // 392: conclave.vault.v1.IssuerRenewal.given_at:type_name -> google.protobuf.Timestamp
-	406, // 393: conclave.vault.v1.IssuerRenewal.next_at:type_name -> google.protobuf.Timestamp
-	406, // 394: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
-	406, // 395: conclave.vault.v1.IssuerCertificate.issues_from:type_name -> google.protobuf.Timestamp
+	408, // 391: conclave.vault.v1.IssuerRenewal.life:type_name -> google.protobuf.Duration
+	407, // 392: conclave.vault.v1.IssuerRenewal.given_at:type_name -> google.protobuf.Timestamp
+	407, // 393: conclave.vault.v1.IssuerRenewal.next_at:type_name -> google.protobuf.Timestamp
+	407, // 394: conclave.vault.v1.IssuerCertificate.not_after:type_name -> google.protobuf.Timestamp
+	407, // 395: conclave.vault.v1.IssuerCertificate.issues_from:type_name -> google.protobuf.Timestamp
 	2,   // 396: conclave.vault.v1.Template.fixed:type_name -> conclave.vault.v1.Label
-	407, // 397: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
-	407, // 398: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
-	406, // 399: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
-	406, // 400: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
-	406, // 401: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
+	408, // 397: conclave.vault.v1.Template.life:type_name -> google.protobuf.Duration
+	408, // 398: conclave.vault.v1.Template.max_life:type_name -> google.protobuf.Duration
+	407, // 399: conclave.vault.v1.Issued.issued_at:type_name -> google.protobuf.Timestamp
+	407, // 400: conclave.vault.v1.Issued.not_after:type_name -> google.protobuf.Timestamp
+	407, // 401: conclave.vault.v1.Issued.revoked_at:type_name -> google.protobuf.Timestamp
 	316, // 402: conclave.vault.v1.IssuerReply.issuer:type_name -> conclave.vault.v1.Issuer
-	316, // 403: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
-	332, // 404: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
-	407, // 405: conclave.vault.v1.SetIssuerRequest.renewal_life:type_name -> google.protobuf.Duration
-	407, // 406: conclave.vault.v1.SetIssuerRequest.publish_before:type_name -> google.protobuf.Duration
-	319, // 407: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
-	2,   // 408: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
-	2,   // 409: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
-	407, // 410: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
-	407, // 411: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
-	407, // 412: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
-	407, // 413: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
-	406, // 414: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
-	320, // 415: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
-	338, // 416: conclave.vault.v1.IssuedReply.authority:type_name -> conclave.vault.v1.RevokedAuthority
-	320, // 417: conclave.vault.v1.RevokedAuthority.others:type_name -> conclave.vault.v1.Issued
-	407, // 418: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
-	320, // 419: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
-	345, // 420: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
-	346, // 421: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
-	347, // 422: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
-	407, // 423: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
-	345, // 424: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	407, // 425: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
-	353, // 426: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
-	406, // 427: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
-	406, // 428: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
-	345, // 429: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
-	407, // 430: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
-	363, // 431: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
-	366, // 432: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
-	379, // 433: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	348, // 434: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
-	407, // 435: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
-	371, // 436: conclave.vault.v1.StartAppointmentRequest.approvers:type_name -> conclave.vault.v1.ApproverRequest
-	174, // 437: conclave.vault.v1.Reappointment.record:type_name -> conclave.vault.v1.Certificate
-	174, // 438: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
-	347, // 439: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
-	372, // 440: conclave.vault.v1.Appointment.approvers:type_name -> conclave.vault.v1.Reappointment
-	379, // 441: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
-	379, // 442: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
-	406, // 443: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
-	406, // 444: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
-	406, // 445: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
-	348, // 446: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
-	380, // 447: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
-	381, // 448: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
-	382, // 449: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
-	384, // 450: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
-	374, // 451: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
-	406, // 452: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
-	383, // 453: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
-	406, // 454: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
-	385, // 455: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
-	385, // 456: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
-	348, // 457: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
-	398, // 458: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
-	346, // 459: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
-	392, // 460: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
-	396, // 461: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
-	395, // 462: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
-	397, // 463: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
-	346, // 464: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
-	353, // 465: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
-	357, // 466: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
-	406, // 467: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
-	406, // 468: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
-	3,   // 469: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
-	10,  // 470: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
-	66,  // 471: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
-	11,  // 472: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
-	13,  // 473: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
-	14,  // 474: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
-	42,  // 475: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
-	42,  // 476: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
-	59,  // 477: conclave.vault.v1.Keys.ListDependants:input_type -> conclave.vault.v1.ListDependantsRequest
-	43,  // 478: conclave.vault.v1.Keys.SignOff:input_type -> conclave.vault.v1.SignOffRequest
-	55,  // 479: conclave.vault.v1.Keys.WithdrawSignOff:input_type -> conclave.vault.v1.WithdrawSignOffRequest
-	47,  // 480: conclave.vault.v1.Keys.RetireVersions:input_type -> conclave.vault.v1.RetireVersionsRequest
-	48,  // 481: conclave.vault.v1.Keys.CancelRetirement:input_type -> conclave.vault.v1.CancelRetirementRequest
-	50,  // 482: conclave.vault.v1.Keys.GetRetirement:input_type -> conclave.vault.v1.GetRetirementRequest
-	97,  // 483: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
-	77,  // 484: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
-	78,  // 485: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
-	39,  // 486: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
-	40,  // 487: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
-	4,   // 488: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
-	6,   // 489: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
-	7,   // 490: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
-	34,  // 491: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
-	36,  // 492: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
-	38,  // 493: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
-	85,  // 494: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
-	86,  // 495: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
-	88,  // 496: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
-	90,  // 497: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
-	91,  // 498: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
-	92,  // 499: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
-	104, // 500: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
-	106, // 501: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
-	108, // 502: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
-	110, // 503: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
-	112, // 504: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
-	114, // 505: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
-	118, // 506: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
-	116, // 507: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
-	123, // 508: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
-	120, // 509: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
-	121, // 510: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
-	125, // 511: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
-	127, // 512: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
-	99,  // 513: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
-	99,  // 514: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
-	18,  // 515: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
-	19,  // 516: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
-	19,  // 517: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
-	22,  // 518: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	22,  // 519: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
-	24,  // 520: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
-	26,  // 521: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
-	27,  // 522: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	27,  // 523: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
-	28,  // 524: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
-	29,  // 525: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
-	30,  // 526: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
-	31,  // 527: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
-	129, // 528: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
-	134, // 529: conclave.vault.v1.Cluster.ListCalendar:input_type -> conclave.vault.v1.ListCalendarRequest
-	139, // 530: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
-	150, // 531: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
-	155, // 532: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
-	157, // 533: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
-	162, // 534: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
-	163, // 535: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
-	165, // 536: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
-	166, // 537: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
-	167, // 538: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
-	169, // 539: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
-	171, // 540: conclave.vault.v1.Cluster.ListOwnCredentials:input_type -> conclave.vault.v1.ListOwnCredentialsRequest
-	177, // 541: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
-	178, // 542: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
-	179, // 543: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
-	180, // 544: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
-	159, // 545: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
-	160, // 546: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
-	186, // 547: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
-	182, // 548: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
-	145, // 549: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
-	184, // 550: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
-	148, // 551: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
-	188, // 552: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
-	189, // 553: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
-	189, // 554: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
-	193, // 555: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
-	194, // 556: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
-	195, // 557: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
-	196, // 558: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
-	199, // 559: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
-	201, // 560: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
-	204, // 561: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
-	206, // 562: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
-	209, // 563: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
-	213, // 564: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
-	214, // 565: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
-	217, // 566: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
-	219, // 567: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
-	231, // 568: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
-	232, // 569: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
-	226, // 570: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
-	228, // 571: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
-	229, // 572: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
-	230, // 573: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
-	233, // 574: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	233, // 575: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
-	234, // 576: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
-	238, // 577: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
-	246, // 578: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
-	240, // 579: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
-	247, // 580: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
-	242, // 581: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
-	249, // 582: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
-	245, // 583: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
-	251, // 584: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
-	253, // 585: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
-	321, // 586: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
-	323, // 587: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
-	327, // 588: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
-	325, // 589: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
-	328, // 590: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
-	329, // 591: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
-	330, // 592: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
-	332, // 593: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
-	333, // 594: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
-	334, // 595: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
-	335, // 596: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
-	339, // 597: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
-	340, // 598: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
-	342, // 599: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
-	343, // 600: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
-	287, // 601: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
-	289, // 602: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
-	290, // 603: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
-	292, // 604: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
-	294, // 605: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
-	296, // 606: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
-	297, // 607: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
-	295, // 608: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
-	300, // 609: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
-	304, // 610: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
-	306, // 611: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	306, // 612: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
-	310, // 613: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
-	257, // 614: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
-	260, // 615: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
-	267, // 616: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
-	270, // 617: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
-	272, // 618: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
-	274, // 619: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
-	254, // 620: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
-	263, // 621: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
-	386, // 622: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
-	388, // 623: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
-	358, // 624: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
-	359, // 625: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
-	360, // 626: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
-	361, // 627: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
-	362, // 628: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
-	364, // 629: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
-	367, // 630: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
-	368, // 631: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
-	369, // 632: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
-	370, // 633: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
-	373, // 634: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
-	349, // 635: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
-	350, // 636: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
-	351, // 637: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
-	356, // 638: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
-	375, // 639: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
-	376, // 640: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
-	354, // 641: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
-	390, // 642: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
-	393, // 643: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
-	68,  // 644: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
-	68,  // 645: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
-	67,  // 646: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
-	12,  // 647: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
-	258, // 648: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
-	68,  // 649: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
-	68,  // 650: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
-	58,  // 651: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
-	60,  // 652: conclave.vault.v1.Keys.ListDependants:output_type -> conclave.vault.v1.ListDependantsReply
-	44,  // 653: conclave.vault.v1.Keys.SignOff:output_type -> conclave.vault.v1.SignOffReply
-	68,  // 654: conclave.vault.v1.Keys.WithdrawSignOff:output_type -> conclave.vault.v1.KeyReply
-	51,  // 655: conclave.vault.v1.Keys.RetireVersions:output_type -> conclave.vault.v1.RetirementReply
-	49,  // 656: conclave.vault.v1.Keys.CancelRetirement:output_type -> conclave.vault.v1.CancelRetirementReply
-	51,  // 657: conclave.vault.v1.Keys.GetRetirement:output_type -> conclave.vault.v1.RetirementReply
-	98,  // 658: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
-	68,  // 659: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
-	79,  // 660: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
-	68,  // 661: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
-	68,  // 662: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
-	5,   // 663: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
-	68,  // 664: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
-	8,   // 665: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
-	35,  // 666: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
-	37,  // 667: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
-	79,  // 668: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
-	87,  // 669: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
-	87,  // 670: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
-	89,  // 671: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
-	87,  // 672: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
-	79,  // 673: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
-	93,  // 674: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
-	105, // 675: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
-	107, // 676: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
-	109, // 677: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
-	107, // 678: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
-	113, // 679: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
-	115, // 680: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
-	119, // 681: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
-	117, // 682: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
-	124, // 683: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
-	122, // 684: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
-	122, // 685: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
-	126, // 686: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
-	128, // 687: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
-	100, // 688: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
-	100, // 689: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
-	20,  // 690: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 691: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
-	21,  // 692: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
-	23,  // 693: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	23,  // 694: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
-	25,  // 695: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
-	20,  // 696: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 697: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 698: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 699: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
-	20,  // 700: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
-	32,  // 701: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	32,  // 702: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
-	133, // 703: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
-	135, // 704: conclave.vault.v1.Cluster.ListCalendar:output_type -> conclave.vault.v1.ListCalendarReply
-	79,  // 705: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
-	151, // 706: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
-	156, // 707: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
-	158, // 708: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
-	79,  // 709: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
-	164, // 710: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
-	168, // 711: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
-	168, // 712: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
-	168, // 713: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
-	170, // 714: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
-	172, // 715: conclave.vault.v1.Cluster.ListOwnCredentials:output_type -> conclave.vault.v1.ListOwnCredentialsReply
-	79,  // 716: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	79,  // 717: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
-	79,  // 718: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
-	181, // 719: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
-	161, // 720: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	161, // 721: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
-	79,  // 722: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
-	183, // 723: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
-	146, // 724: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
-	185, // 725: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
-	149, // 726: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
-	190, // 727: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	190, // 728: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
-	192, // 729: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
-	79,  // 730: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
-	79,  // 731: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
-	79,  // 732: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
-	197, // 733: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
-	200, // 734: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
-	202, // 735: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
-	205, // 736: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
-	207, // 737: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
-	210, // 738: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
-	79,  // 739: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
-	215, // 740: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
-	218, // 741: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
-	220, // 742: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
-	220, // 743: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
-	220, // 744: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
-	227, // 745: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
-	79,  // 746: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
-	79,  // 747: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
-	79,  // 748: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
-	79,  // 749: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
-	79,  // 750: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
-	235, // 751: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
-	239, // 752: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
-	248, // 753: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
-	241, // 754: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
-	248, // 755: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
-	243, // 756: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
-	250, // 757: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
-	79,  // 758: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
-	252, // 759: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
-	79,  // 760: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
-	322, // 761: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	324, // 762: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
-	322, // 763: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
-	326, // 764: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
-	322, // 765: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
-	322, // 766: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
-	331, // 767: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
-	337, // 768: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
-	337, // 769: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
-	337, // 770: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
-	336, // 771: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
-	337, // 772: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
-	341, // 773: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
-	337, // 774: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
-	344, // 775: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
-	288, // 776: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
-	288, // 777: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
-	291, // 778: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
-	293, // 779: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
-	288, // 780: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
-	298, // 781: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
-	298, // 782: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
-	288, // 783: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
-	288, // 784: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
-	305, // 785: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
-	308, // 786: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
-	309, // 787: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
-	311, // 788: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
-	258, // 789: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
-	261, // 790: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
-	268, // 791: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
-	271, // 792: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
-	273, // 793: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
-	275, // 794: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
-	255, // 795: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
-	264, // 796: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
-	387, // 797: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
-	389, // 798: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
-	378, // 799: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
-	378, // 800: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	378, // 801: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
-	378, // 802: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
-	378, // 803: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
-	365, // 804: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
-	378, // 805: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	378, // 806: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
-	378, // 807: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
-	378, // 808: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	378, // 809: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
-	378, // 810: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
-	378, // 811: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
-	352, // 812: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
-	391, // 813: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
-	378, // 814: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
-	377, // 815: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
-	355, // 816: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
-	391, // 817: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
-	394, // 818: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
-	644, // [644:819] is the sub-list for method output_type
-	469, // [469:644] is the sub-list for method input_type
-	469, // [469:469] is the sub-list for extension type_name
-	469, // [469:469] is the sub-list for extension extendee
-	0,   // [0:469] is the sub-list for field type_name
+	323, // 403: conclave.vault.v1.IssuerReply.unrevoked:type_name -> conclave.vault.v1.UnrevokedCertificate
+	316, // 404: conclave.vault.v1.ListIssuersReply.items:type_name -> conclave.vault.v1.Issuer
+	333, // 405: conclave.vault.v1.CheckIssuerRequest.certificate:type_name -> conclave.vault.v1.IssueAuthorityRequest
+	408, // 406: conclave.vault.v1.SetIssuerRequest.renewal_life:type_name -> google.protobuf.Duration
+	408, // 407: conclave.vault.v1.SetIssuerRequest.publish_before:type_name -> google.protobuf.Duration
+	319, // 408: conclave.vault.v1.SetTemplateRequest.template:type_name -> conclave.vault.v1.Template
+	2,   // 409: conclave.vault.v1.RequestCertificateRequest.subject:type_name -> conclave.vault.v1.Label
+	2,   // 410: conclave.vault.v1.IssueAuthorityRequest.subject:type_name -> conclave.vault.v1.Label
+	408, // 411: conclave.vault.v1.IssueAuthorityRequest.life:type_name -> google.protobuf.Duration
+	408, // 412: conclave.vault.v1.IssueX509Request.life:type_name -> google.protobuf.Duration
+	408, // 413: conclave.vault.v1.IssueSSHRequest.life:type_name -> google.protobuf.Duration
+	408, // 414: conclave.vault.v1.IssueJWTRequest.life:type_name -> google.protobuf.Duration
+	407, // 415: conclave.vault.v1.IssueJWTReply.not_after:type_name -> google.protobuf.Timestamp
+	320, // 416: conclave.vault.v1.IssuedReply.issued:type_name -> conclave.vault.v1.Issued
+	339, // 417: conclave.vault.v1.IssuedReply.authority:type_name -> conclave.vault.v1.RevokedAuthority
+	320, // 418: conclave.vault.v1.RevokedAuthority.others:type_name -> conclave.vault.v1.Issued
+	408, // 419: conclave.vault.v1.ListIssuedRequest.ends_within:type_name -> google.protobuf.Duration
+	320, // 420: conclave.vault.v1.ListIssuedReply.items:type_name -> conclave.vault.v1.Issued
+	346, // 421: conclave.vault.v1.Roster.custodians:type_name -> conclave.vault.v1.Custodian
+	347, // 422: conclave.vault.v1.Roster.nodes:type_name -> conclave.vault.v1.RosterNode
+	348, // 423: conclave.vault.v1.Roster.signatures:type_name -> conclave.vault.v1.RosterSignature
+	408, // 424: conclave.vault.v1.Roster.restart_within:type_name -> google.protobuf.Duration
+	346, // 425: conclave.vault.v1.StartChangeRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	408, // 426: conclave.vault.v1.StartChangeRequest.ttl:type_name -> google.protobuf.Duration
+	354, // 427: conclave.vault.v1.RetireMasterReply.rotation:type_name -> conclave.vault.v1.Rotation
+	407, // 428: conclave.vault.v1.CustodianDrill.at:type_name -> google.protobuf.Timestamp
+	407, // 429: conclave.vault.v1.CustodianDrill.due:type_name -> google.protobuf.Timestamp
+	346, // 430: conclave.vault.v1.StartGenesisRequest.custodians:type_name -> conclave.vault.v1.Custodian
+	408, // 431: conclave.vault.v1.StartGenesisRequest.ttl:type_name -> google.protobuf.Duration
+	364, // 432: conclave.vault.v1.SubmitShareRequest.shares:type_name -> conclave.vault.v1.SealedNodeShare
+	367, // 433: conclave.vault.v1.SubmitShareReply.verdicts:type_name -> conclave.vault.v1.NodeVerdict
+	380, // 434: conclave.vault.v1.SubmitShareReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	349, // 435: conclave.vault.v1.StartRosterRequest.roster:type_name -> conclave.vault.v1.Roster
+	408, // 436: conclave.vault.v1.StartAppointmentRequest.ttl:type_name -> google.protobuf.Duration
+	372, // 437: conclave.vault.v1.StartAppointmentRequest.approvers:type_name -> conclave.vault.v1.ApproverRequest
+	174, // 438: conclave.vault.v1.Reappointment.record:type_name -> conclave.vault.v1.Certificate
+	174, // 439: conclave.vault.v1.Appointment.record:type_name -> conclave.vault.v1.Certificate
+	348, // 440: conclave.vault.v1.Appointment.signatures:type_name -> conclave.vault.v1.RosterSignature
+	373, // 441: conclave.vault.v1.Appointment.approvers:type_name -> conclave.vault.v1.Reappointment
+	380, // 442: conclave.vault.v1.ListCeremoniesReply.ceremonies:type_name -> conclave.vault.v1.Ceremony
+	380, // 443: conclave.vault.v1.CeremonyReply.ceremony:type_name -> conclave.vault.v1.Ceremony
+	407, // 444: conclave.vault.v1.Ceremony.started_at:type_name -> google.protobuf.Timestamp
+	407, // 445: conclave.vault.v1.Ceremony.expires_at:type_name -> google.protobuf.Timestamp
+	407, // 446: conclave.vault.v1.Ceremony.ended_at:type_name -> google.protobuf.Timestamp
+	349, // 447: conclave.vault.v1.Ceremony.roster:type_name -> conclave.vault.v1.Roster
+	381, // 448: conclave.vault.v1.Ceremony.steps:type_name -> conclave.vault.v1.CeremonyStep
+	382, // 449: conclave.vault.v1.Ceremony.commitments:type_name -> conclave.vault.v1.EntropyCommitment
+	383, // 450: conclave.vault.v1.Ceremony.deal:type_name -> conclave.vault.v1.Deal
+	385, // 451: conclave.vault.v1.Ceremony.verdicts:type_name -> conclave.vault.v1.ShareVerdict
+	375, // 452: conclave.vault.v1.Ceremony.appointment:type_name -> conclave.vault.v1.Appointment
+	407, // 453: conclave.vault.v1.CeremonyStep.at:type_name -> google.protobuf.Timestamp
+	384, // 454: conclave.vault.v1.Deal.shares:type_name -> conclave.vault.v1.SealedShare
+	407, // 455: conclave.vault.v1.ShareVerdict.at:type_name -> google.protobuf.Timestamp
+	386, // 456: conclave.vault.v1.CollectCardsReply.offers:type_name -> conclave.vault.v1.CardOffer
+	386, // 457: conclave.vault.v1.OfferCardRequest.offer:type_name -> conclave.vault.v1.CardOffer
+	349, // 458: conclave.vault.v1.GetRostersReply.rosters:type_name -> conclave.vault.v1.Roster
+	399, // 459: conclave.vault.v1.GetRostersReply.master:type_name -> conclave.vault.v1.Master
+	347, // 460: conclave.vault.v1.GetRostersReply.members:type_name -> conclave.vault.v1.RosterNode
+	393, // 461: conclave.vault.v1.GetRostersReply.hybrid_keys:type_name -> conclave.vault.v1.HybridKey
+	397, // 462: conclave.vault.v1.GetViewsReply.views:type_name -> conclave.vault.v1.NodeView
+	396, // 463: conclave.vault.v1.GetViewsReply.seal_modes:type_name -> conclave.vault.v1.SealMode
+	398, // 464: conclave.vault.v1.NodeView.members:type_name -> conclave.vault.v1.ViewMember
+	347, // 465: conclave.vault.v1.ViewMember.node:type_name -> conclave.vault.v1.RosterNode
+	354, // 466: conclave.vault.v1.Master.rotation:type_name -> conclave.vault.v1.Rotation
+	358, // 467: conclave.vault.v1.Master.drills:type_name -> conclave.vault.v1.CustodianDrill
+	407, // 468: conclave.vault.v1.Master.dealt_at:type_name -> google.protobuf.Timestamp
+	407, // 469: conclave.vault.v1.Master.post_quantum_since:type_name -> google.protobuf.Timestamp
+	3,   // 470: conclave.vault.v1.Keys.CreateKey:input_type -> conclave.vault.v1.CreateKeyRequest
+	10,  // 471: conclave.vault.v1.Keys.GetKey:input_type -> conclave.vault.v1.GetKeyRequest
+	66,  // 472: conclave.vault.v1.Keys.ResolveKey:input_type -> conclave.vault.v1.ResolveKeyRequest
+	11,  // 473: conclave.vault.v1.Keys.ListKeys:input_type -> conclave.vault.v1.ListKeysRequest
+	13,  // 474: conclave.vault.v1.Keys.KeyHistory:input_type -> conclave.vault.v1.KeyHistoryRequest
+	14,  // 475: conclave.vault.v1.Keys.RotateKey:input_type -> conclave.vault.v1.RotateKeyRequest
+	42,  // 476: conclave.vault.v1.Keys.ChangeKey:input_type -> conclave.vault.v1.ChangeKeyRequest
+	42,  // 477: conclave.vault.v1.Keys.CheckKeyChange:input_type -> conclave.vault.v1.ChangeKeyRequest
+	59,  // 478: conclave.vault.v1.Keys.ListDependants:input_type -> conclave.vault.v1.ListDependantsRequest
+	43,  // 479: conclave.vault.v1.Keys.SignOff:input_type -> conclave.vault.v1.SignOffRequest
+	55,  // 480: conclave.vault.v1.Keys.WithdrawSignOff:input_type -> conclave.vault.v1.WithdrawSignOffRequest
+	47,  // 481: conclave.vault.v1.Keys.RetireVersions:input_type -> conclave.vault.v1.RetireVersionsRequest
+	48,  // 482: conclave.vault.v1.Keys.CancelRetirement:input_type -> conclave.vault.v1.CancelRetirementRequest
+	50,  // 483: conclave.vault.v1.Keys.GetRetirement:input_type -> conclave.vault.v1.GetRetirementRequest
+	97,  // 484: conclave.vault.v1.Keys.GetPublicKey:input_type -> conclave.vault.v1.GetPublicKeyRequest
+	77,  // 485: conclave.vault.v1.Keys.SetBudget:input_type -> conclave.vault.v1.SetBudgetRequest
+	78,  // 486: conclave.vault.v1.Keys.ReleaseKeys:input_type -> conclave.vault.v1.ReleaseKeysRequest
+	39,  // 487: conclave.vault.v1.Keys.UpdateKey:input_type -> conclave.vault.v1.UpdateKeyRequest
+	40,  // 488: conclave.vault.v1.Keys.SetKeyClass:input_type -> conclave.vault.v1.SetKeyClassRequest
+	4,   // 489: conclave.vault.v1.Keys.CreateImportKey:input_type -> conclave.vault.v1.CreateImportKeyRequest
+	6,   // 490: conclave.vault.v1.Keys.ImportKey:input_type -> conclave.vault.v1.ImportKeyRequest
+	7,   // 491: conclave.vault.v1.Keys.ExportKey:input_type -> conclave.vault.v1.ExportKeyRequest
+	34,  // 492: conclave.vault.v1.Keys.GetMount:input_type -> conclave.vault.v1.GetMountRequest
+	36,  // 493: conclave.vault.v1.Keys.ListMounts:input_type -> conclave.vault.v1.ListMountsRequest
+	38,  // 494: conclave.vault.v1.Keys.SetMount:input_type -> conclave.vault.v1.SetMountRequest
+	85,  // 495: conclave.vault.v1.Classes.CreateClass:input_type -> conclave.vault.v1.CreateClassRequest
+	86,  // 496: conclave.vault.v1.Classes.GetClass:input_type -> conclave.vault.v1.GetClassRequest
+	88,  // 497: conclave.vault.v1.Classes.ListClasses:input_type -> conclave.vault.v1.ListClassesRequest
+	90,  // 498: conclave.vault.v1.Classes.UpdateClass:input_type -> conclave.vault.v1.UpdateClassRequest
+	91,  // 499: conclave.vault.v1.Classes.DeleteClass:input_type -> conclave.vault.v1.DeleteClassRequest
+	92,  // 500: conclave.vault.v1.Classes.CheckClass:input_type -> conclave.vault.v1.CheckClassRequest
+	104, // 501: conclave.vault.v1.Crypto.Sign:input_type -> conclave.vault.v1.SignRequest
+	106, // 502: conclave.vault.v1.Crypto.Verify:input_type -> conclave.vault.v1.VerifyRequest
+	108, // 503: conclave.vault.v1.Crypto.Mac:input_type -> conclave.vault.v1.MacRequest
+	110, // 504: conclave.vault.v1.Crypto.VerifyMac:input_type -> conclave.vault.v1.VerifyMacRequest
+	112, // 505: conclave.vault.v1.Crypto.Encrypt:input_type -> conclave.vault.v1.EncryptRequest
+	114, // 506: conclave.vault.v1.Crypto.Decrypt:input_type -> conclave.vault.v1.DecryptRequest
+	118, // 507: conclave.vault.v1.Crypto.GenerateDataKey:input_type -> conclave.vault.v1.GenerateDataKeyRequest
+	116, // 508: conclave.vault.v1.Crypto.Rewrap:input_type -> conclave.vault.v1.RewrapRequest
+	123, // 509: conclave.vault.v1.Crypto.Agree:input_type -> conclave.vault.v1.AgreeRequest
+	120, // 510: conclave.vault.v1.Crypto.GetTangAdvertisement:input_type -> conclave.vault.v1.GetTangAdvertisementRequest
+	121, // 511: conclave.vault.v1.Crypto.RecoverTang:input_type -> conclave.vault.v1.RecoverTangRequest
+	125, // 512: conclave.vault.v1.Crypto.Encapsulate:input_type -> conclave.vault.v1.EncapsulateRequest
+	127, // 513: conclave.vault.v1.Crypto.Decapsulate:input_type -> conclave.vault.v1.DecapsulateRequest
+	99,  // 514: conclave.vault.v1.Crypto.Batch:input_type -> conclave.vault.v1.BatchRequest
+	99,  // 515: conclave.vault.v1.Crypto.Stream:input_type -> conclave.vault.v1.BatchRequest
+	18,  // 516: conclave.vault.v1.Objects.CreateObject:input_type -> conclave.vault.v1.CreateObjectRequest
+	19,  // 517: conclave.vault.v1.Objects.GetObject:input_type -> conclave.vault.v1.ObjectRequest
+	19,  // 518: conclave.vault.v1.Objects.FetchObject:input_type -> conclave.vault.v1.ObjectRequest
+	22,  // 519: conclave.vault.v1.Objects.EncryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	22,  // 520: conclave.vault.v1.Objects.DecryptObject:input_type -> conclave.vault.v1.ObjectCipherRequest
+	24,  // 521: conclave.vault.v1.Objects.LocateObjects:input_type -> conclave.vault.v1.LocateObjectsRequest
+	26,  // 522: conclave.vault.v1.Objects.UpdateObject:input_type -> conclave.vault.v1.UpdateObjectRequest
+	27,  // 523: conclave.vault.v1.Objects.DestroyObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	27,  // 524: conclave.vault.v1.Objects.RestoreObject:input_type -> conclave.vault.v1.ChangeObjectRequest
+	28,  // 525: conclave.vault.v1.Objects.RenameObject:input_type -> conclave.vault.v1.RenameObjectRequest
+	29,  // 526: conclave.vault.v1.Objects.ImportObject:input_type -> conclave.vault.v1.ImportObjectRequest
+	30,  // 527: conclave.vault.v1.Objects.GetObjectFolder:input_type -> conclave.vault.v1.GetObjectFolderRequest
+	31,  // 528: conclave.vault.v1.Objects.SetObjectFolder:input_type -> conclave.vault.v1.SetObjectFolderRequest
+	129, // 529: conclave.vault.v1.Cluster.Status:input_type -> conclave.vault.v1.StatusRequest
+	134, // 530: conclave.vault.v1.Cluster.ListCalendar:input_type -> conclave.vault.v1.ListCalendarRequest
+	139, // 531: conclave.vault.v1.Cluster.AcknowledgeAlert:input_type -> conclave.vault.v1.AcknowledgeAlertRequest
+	150, // 532: conclave.vault.v1.Cluster.ListNodes:input_type -> conclave.vault.v1.ListNodesRequest
+	155, // 533: conclave.vault.v1.Cluster.CreateJoinToken:input_type -> conclave.vault.v1.CreateJoinTokenRequest
+	157, // 534: conclave.vault.v1.Cluster.IssueCertificate:input_type -> conclave.vault.v1.IssueCertificateRequest
+	162, // 535: conclave.vault.v1.Cluster.RevokeCertificate:input_type -> conclave.vault.v1.RevokeCertificateRequest
+	163, // 536: conclave.vault.v1.Cluster.ListCertificates:input_type -> conclave.vault.v1.ListCertificatesRequest
+	165, // 537: conclave.vault.v1.Cluster.CreateToken:input_type -> conclave.vault.v1.CreateTokenRequest
+	166, // 538: conclave.vault.v1.Cluster.RenewToken:input_type -> conclave.vault.v1.RenewTokenRequest
+	167, // 539: conclave.vault.v1.Cluster.RevokeToken:input_type -> conclave.vault.v1.RevokeTokenRequest
+	169, // 540: conclave.vault.v1.Cluster.ListTokens:input_type -> conclave.vault.v1.ListTokensRequest
+	171, // 541: conclave.vault.v1.Cluster.ListOwnCredentials:input_type -> conclave.vault.v1.ListOwnCredentialsRequest
+	177, // 542: conclave.vault.v1.Cluster.TrustAuthority:input_type -> conclave.vault.v1.TrustAuthorityRequest
+	178, // 543: conclave.vault.v1.Cluster.DistrustAuthority:input_type -> conclave.vault.v1.DistrustAuthorityRequest
+	179, // 544: conclave.vault.v1.Cluster.DenyForeign:input_type -> conclave.vault.v1.DenyForeignRequest
+	180, // 545: conclave.vault.v1.Cluster.ListTrusted:input_type -> conclave.vault.v1.ListTrustedRequest
+	159, // 546: conclave.vault.v1.Cluster.GetAuthority:input_type -> conclave.vault.v1.GetAuthorityRequest
+	160, // 547: conclave.vault.v1.Cluster.ReplaceAuthority:input_type -> conclave.vault.v1.ReplaceAuthorityRequest
+	186, // 548: conclave.vault.v1.Cluster.Seal:input_type -> conclave.vault.v1.SealRequest
+	182, // 549: conclave.vault.v1.Cluster.ChangeNode:input_type -> conclave.vault.v1.ChangeNodeRequest
+	145, // 550: conclave.vault.v1.Cluster.RaiseFeatureLevel:input_type -> conclave.vault.v1.RaiseFeatureLevelRequest
+	184, // 551: conclave.vault.v1.Cluster.SaveBackup:input_type -> conclave.vault.v1.SaveBackupRequest
+	148, // 552: conclave.vault.v1.Cluster.ConfirmClock:input_type -> conclave.vault.v1.ConfirmClockRequest
+	188, // 553: conclave.vault.v1.Access.ChangeGrants:input_type -> conclave.vault.v1.ChangeGrantsRequest
+	189, // 554: conclave.vault.v1.Access.ListGrants:input_type -> conclave.vault.v1.ListGrantsRequest
+	189, // 555: conclave.vault.v1.Access.ListGrantChanges:input_type -> conclave.vault.v1.ListGrantsRequest
+	193, // 556: conclave.vault.v1.Access.StartReview:input_type -> conclave.vault.v1.StartReviewRequest
+	194, // 557: conclave.vault.v1.Access.DecideReview:input_type -> conclave.vault.v1.DecideReviewRequest
+	195, // 558: conclave.vault.v1.Access.ChangeGroup:input_type -> conclave.vault.v1.ChangeGroupRequest
+	196, // 559: conclave.vault.v1.Access.ListGroups:input_type -> conclave.vault.v1.ListGroupsRequest
+	199, // 560: conclave.vault.v1.Access.Explain:input_type -> conclave.vault.v1.ExplainRequest
+	201, // 561: conclave.vault.v1.Access.WhoCan:input_type -> conclave.vault.v1.WhoCanRequest
+	204, // 562: conclave.vault.v1.Access.ReplayUses:input_type -> conclave.vault.v1.ReplayUsesRequest
+	206, // 563: conclave.vault.v1.Access.AnalyseIncident:input_type -> conclave.vault.v1.AnalyseIncidentRequest
+	209, // 564: conclave.vault.v1.Access.AnalyseDismissal:input_type -> conclave.vault.v1.AnalyseDismissalRequest
+	213, // 565: conclave.vault.v1.Approvals.RequireApproval:input_type -> conclave.vault.v1.RequireApprovalRequest
+	214, // 566: conclave.vault.v1.Approvals.ListApprovals:input_type -> conclave.vault.v1.ListApprovalsRequest
+	217, // 567: conclave.vault.v1.Approvals.ListRequests:input_type -> conclave.vault.v1.ListRequestsRequest
+	219, // 568: conclave.vault.v1.Approvals.GetRequest:input_type -> conclave.vault.v1.GetRequestRequest
+	231, // 569: conclave.vault.v1.Approvals.DecideRequest:input_type -> conclave.vault.v1.DecideRequestRequest
+	232, // 570: conclave.vault.v1.Approvals.ExecuteRequest:input_type -> conclave.vault.v1.ExecuteRequestRequest
+	226, // 571: conclave.vault.v1.Approvals.ListPasskeys:input_type -> conclave.vault.v1.ListPasskeysRequest
+	228, // 572: conclave.vault.v1.Approvals.AddPasskey:input_type -> conclave.vault.v1.AddPasskeyRequest
+	229, // 573: conclave.vault.v1.Approvals.RevokePasskeys:input_type -> conclave.vault.v1.RevokePasskeysRequest
+	230, // 574: conclave.vault.v1.Approvals.SetPasskeyAddress:input_type -> conclave.vault.v1.SetPasskeyAddressRequest
+	233, // 575: conclave.vault.v1.Approvals.StartLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	233, // 576: conclave.vault.v1.Approvals.LiftLockdown:input_type -> conclave.vault.v1.LockdownRequest
+	234, // 577: conclave.vault.v1.Approvals.ListLockdowns:input_type -> conclave.vault.v1.ListLockdownsRequest
+	238, // 578: conclave.vault.v1.Logins.GetProvider:input_type -> conclave.vault.v1.GetProviderRequest
+	246, // 579: conclave.vault.v1.Logins.Login:input_type -> conclave.vault.v1.LoginRequest
+	240, // 580: conclave.vault.v1.Logins.RelayLogin:input_type -> conclave.vault.v1.RelayLoginRequest
+	247, // 581: conclave.vault.v1.Logins.ExchangeToken:input_type -> conclave.vault.v1.ExchangeTokenRequest
+	242, // 582: conclave.vault.v1.Logins.GetSelf:input_type -> conclave.vault.v1.GetSelfRequest
+	249, // 583: conclave.vault.v1.Logins.EnrolFactor:input_type -> conclave.vault.v1.EnrolFactorRequest
+	245, // 584: conclave.vault.v1.Logins.AddSecurityKey:input_type -> conclave.vault.v1.AddSecurityKeyRequest
+	251, // 585: conclave.vault.v1.Logins.VerifyFactor:input_type -> conclave.vault.v1.VerifyFactorRequest
+	253, // 586: conclave.vault.v1.Logins.ResetFactor:input_type -> conclave.vault.v1.ResetFactorRequest
+	321, // 587: conclave.vault.v1.Issuers.GetIssuer:input_type -> conclave.vault.v1.GetIssuerRequest
+	324, // 588: conclave.vault.v1.Issuers.ListIssuers:input_type -> conclave.vault.v1.ListIssuersRequest
+	328, // 589: conclave.vault.v1.Issuers.SetIssuer:input_type -> conclave.vault.v1.SetIssuerRequest
+	326, // 590: conclave.vault.v1.Issuers.CheckIssuer:input_type -> conclave.vault.v1.CheckIssuerRequest
+	329, // 591: conclave.vault.v1.Issuers.SetTemplate:input_type -> conclave.vault.v1.SetTemplateRequest
+	330, // 592: conclave.vault.v1.Issuers.DeleteTemplate:input_type -> conclave.vault.v1.DeleteTemplateRequest
+	331, // 593: conclave.vault.v1.Issuers.RequestCertificate:input_type -> conclave.vault.v1.RequestCertificateRequest
+	333, // 594: conclave.vault.v1.Issuers.IssueAuthority:input_type -> conclave.vault.v1.IssueAuthorityRequest
+	334, // 595: conclave.vault.v1.Issuers.IssueX509:input_type -> conclave.vault.v1.IssueX509Request
+	335, // 596: conclave.vault.v1.Issuers.IssueSSH:input_type -> conclave.vault.v1.IssueSSHRequest
+	336, // 597: conclave.vault.v1.Issuers.IssueJWT:input_type -> conclave.vault.v1.IssueJWTRequest
+	340, // 598: conclave.vault.v1.Issuers.GetIssued:input_type -> conclave.vault.v1.GetIssuedRequest
+	341, // 599: conclave.vault.v1.Issuers.ListIssued:input_type -> conclave.vault.v1.ListIssuedRequest
+	343, // 600: conclave.vault.v1.Issuers.RevokeIssued:input_type -> conclave.vault.v1.RevokeIssuedRequest
+	344, // 601: conclave.vault.v1.Issuers.GetPublished:input_type -> conclave.vault.v1.GetPublishedRequest
+	287, // 602: conclave.vault.v1.Wallets.CreateWallet:input_type -> conclave.vault.v1.CreateWalletRequest
+	289, // 603: conclave.vault.v1.Wallets.GetWallet:input_type -> conclave.vault.v1.GetWalletRequest
+	290, // 604: conclave.vault.v1.Wallets.ListWallets:input_type -> conclave.vault.v1.ListWalletsRequest
+	292, // 605: conclave.vault.v1.Wallets.GetWalletAddress:input_type -> conclave.vault.v1.GetWalletAddressRequest
+	294, // 606: conclave.vault.v1.Wallets.SetWalletRules:input_type -> conclave.vault.v1.SetWalletRulesRequest
+	296, // 607: conclave.vault.v1.Wallets.ChangeAddressList:input_type -> conclave.vault.v1.ChangeAddressListRequest
+	297, // 608: conclave.vault.v1.Wallets.GetAddressLists:input_type -> conclave.vault.v1.GetAddressListsRequest
+	295, // 609: conclave.vault.v1.Wallets.ReleaseWallet:input_type -> conclave.vault.v1.ReleaseWalletRequest
+	300, // 610: conclave.vault.v1.Wallets.SetWalletRescue:input_type -> conclave.vault.v1.SetWalletRescueRequest
+	304, // 611: conclave.vault.v1.Wallets.ConfirmWalletBackup:input_type -> conclave.vault.v1.ConfirmWalletBackupRequest
+	306, // 612: conclave.vault.v1.Wallets.SignTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	306, // 613: conclave.vault.v1.Wallets.CheckTransaction:input_type -> conclave.vault.v1.SignTransactionRequest
+	310, // 614: conclave.vault.v1.Wallets.WalletHistory:input_type -> conclave.vault.v1.WalletHistoryRequest
+	257, // 615: conclave.vault.v1.Log.ListEvents:input_type -> conclave.vault.v1.ListEventsRequest
+	260, // 616: conclave.vault.v1.Log.ReadRecords:input_type -> conclave.vault.v1.ReadRecordsRequest
+	267, // 617: conclave.vault.v1.Log.TreeHeads:input_type -> conclave.vault.v1.TreeHeadsRequest
+	270, // 618: conclave.vault.v1.Log.GetCheckpoint:input_type -> conclave.vault.v1.GetCheckpointRequest
+	272, // 619: conclave.vault.v1.Log.ProveKey:input_type -> conclave.vault.v1.ProveKeyRequest
+	274, // 620: conclave.vault.v1.Log.ProveEvents:input_type -> conclave.vault.v1.ProveEventsRequest
+	254, // 621: conclave.vault.v1.Log.Watch:input_type -> conclave.vault.v1.WatchRequest
+	263, // 622: conclave.vault.v1.Log.ListUses:input_type -> conclave.vault.v1.ListUsesRequest
+	387, // 623: conclave.vault.v1.Ceremonies.CollectCards:input_type -> conclave.vault.v1.CollectCardsRequest
+	389, // 624: conclave.vault.v1.Ceremonies.OfferCard:input_type -> conclave.vault.v1.OfferCardRequest
+	359, // 625: conclave.vault.v1.Ceremonies.StartGenesis:input_type -> conclave.vault.v1.StartGenesisRequest
+	360, // 626: conclave.vault.v1.Ceremonies.CommitEntropy:input_type -> conclave.vault.v1.CommitEntropyRequest
+	361, // 627: conclave.vault.v1.Ceremonies.RevealEntropy:input_type -> conclave.vault.v1.RevealEntropyRequest
+	362, // 628: conclave.vault.v1.Ceremonies.AcknowledgeShare:input_type -> conclave.vault.v1.AcknowledgeShareRequest
+	363, // 629: conclave.vault.v1.Ceremonies.StartUnseal:input_type -> conclave.vault.v1.StartUnsealRequest
+	365, // 630: conclave.vault.v1.Ceremonies.SubmitShare:input_type -> conclave.vault.v1.SubmitShareRequest
+	368, // 631: conclave.vault.v1.Ceremonies.AbortCeremony:input_type -> conclave.vault.v1.AbortCeremonyRequest
+	369, // 632: conclave.vault.v1.Ceremonies.StartRoster:input_type -> conclave.vault.v1.StartRosterRequest
+	370, // 633: conclave.vault.v1.Ceremonies.SignRoster:input_type -> conclave.vault.v1.SignRosterRequest
+	371, // 634: conclave.vault.v1.Ceremonies.StartAppointment:input_type -> conclave.vault.v1.StartAppointmentRequest
+	374, // 635: conclave.vault.v1.Ceremonies.SignAppointment:input_type -> conclave.vault.v1.SignAppointmentRequest
+	350, // 636: conclave.vault.v1.Ceremonies.StartChange:input_type -> conclave.vault.v1.StartChangeRequest
+	351, // 637: conclave.vault.v1.Ceremonies.Consent:input_type -> conclave.vault.v1.ConsentRequest
+	352, // 638: conclave.vault.v1.Ceremonies.RetireMaster:input_type -> conclave.vault.v1.RetireMasterRequest
+	357, // 639: conclave.vault.v1.Ceremonies.Drill:input_type -> conclave.vault.v1.DrillRequest
+	376, // 640: conclave.vault.v1.Ceremonies.GetCeremony:input_type -> conclave.vault.v1.GetCeremonyRequest
+	377, // 641: conclave.vault.v1.Ceremonies.ListCeremonies:input_type -> conclave.vault.v1.ListCeremoniesRequest
+	355, // 642: conclave.vault.v1.Ceremonies.GetMinutes:input_type -> conclave.vault.v1.GetMinutesRequest
+	391, // 643: conclave.vault.v1.Ceremonies.GetRosters:input_type -> conclave.vault.v1.GetRostersRequest
+	394, // 644: conclave.vault.v1.Ceremonies.GetViews:input_type -> conclave.vault.v1.GetViewsRequest
+	68,  // 645: conclave.vault.v1.Keys.CreateKey:output_type -> conclave.vault.v1.KeyReply
+	68,  // 646: conclave.vault.v1.Keys.GetKey:output_type -> conclave.vault.v1.KeyReply
+	67,  // 647: conclave.vault.v1.Keys.ResolveKey:output_type -> conclave.vault.v1.ResolveKeyReply
+	12,  // 648: conclave.vault.v1.Keys.ListKeys:output_type -> conclave.vault.v1.ListKeysReply
+	258, // 649: conclave.vault.v1.Keys.KeyHistory:output_type -> conclave.vault.v1.EventList
+	68,  // 650: conclave.vault.v1.Keys.RotateKey:output_type -> conclave.vault.v1.KeyReply
+	68,  // 651: conclave.vault.v1.Keys.ChangeKey:output_type -> conclave.vault.v1.KeyReply
+	58,  // 652: conclave.vault.v1.Keys.CheckKeyChange:output_type -> conclave.vault.v1.CheckKeyChangeReply
+	60,  // 653: conclave.vault.v1.Keys.ListDependants:output_type -> conclave.vault.v1.ListDependantsReply
+	44,  // 654: conclave.vault.v1.Keys.SignOff:output_type -> conclave.vault.v1.SignOffReply
+	68,  // 655: conclave.vault.v1.Keys.WithdrawSignOff:output_type -> conclave.vault.v1.KeyReply
+	51,  // 656: conclave.vault.v1.Keys.RetireVersions:output_type -> conclave.vault.v1.RetirementReply
+	49,  // 657: conclave.vault.v1.Keys.CancelRetirement:output_type -> conclave.vault.v1.CancelRetirementReply
+	51,  // 658: conclave.vault.v1.Keys.GetRetirement:output_type -> conclave.vault.v1.RetirementReply
+	98,  // 659: conclave.vault.v1.Keys.GetPublicKey:output_type -> conclave.vault.v1.PublicKeyReply
+	68,  // 660: conclave.vault.v1.Keys.SetBudget:output_type -> conclave.vault.v1.KeyReply
+	79,  // 661: conclave.vault.v1.Keys.ReleaseKeys:output_type -> conclave.vault.v1.OrderReply
+	68,  // 662: conclave.vault.v1.Keys.UpdateKey:output_type -> conclave.vault.v1.KeyReply
+	68,  // 663: conclave.vault.v1.Keys.SetKeyClass:output_type -> conclave.vault.v1.KeyReply
+	5,   // 664: conclave.vault.v1.Keys.CreateImportKey:output_type -> conclave.vault.v1.ImportKeyReply
+	68,  // 665: conclave.vault.v1.Keys.ImportKey:output_type -> conclave.vault.v1.KeyReply
+	8,   // 666: conclave.vault.v1.Keys.ExportKey:output_type -> conclave.vault.v1.ExportKeyReply
+	35,  // 667: conclave.vault.v1.Keys.GetMount:output_type -> conclave.vault.v1.GetMountReply
+	37,  // 668: conclave.vault.v1.Keys.ListMounts:output_type -> conclave.vault.v1.ListMountsReply
+	79,  // 669: conclave.vault.v1.Keys.SetMount:output_type -> conclave.vault.v1.OrderReply
+	87,  // 670: conclave.vault.v1.Classes.CreateClass:output_type -> conclave.vault.v1.ClassReply
+	87,  // 671: conclave.vault.v1.Classes.GetClass:output_type -> conclave.vault.v1.ClassReply
+	89,  // 672: conclave.vault.v1.Classes.ListClasses:output_type -> conclave.vault.v1.ListClassesReply
+	87,  // 673: conclave.vault.v1.Classes.UpdateClass:output_type -> conclave.vault.v1.ClassReply
+	79,  // 674: conclave.vault.v1.Classes.DeleteClass:output_type -> conclave.vault.v1.OrderReply
+	93,  // 675: conclave.vault.v1.Classes.CheckClass:output_type -> conclave.vault.v1.CheckClassReply
+	105, // 676: conclave.vault.v1.Crypto.Sign:output_type -> conclave.vault.v1.SignReply
+	107, // 677: conclave.vault.v1.Crypto.Verify:output_type -> conclave.vault.v1.VerifyReply
+	109, // 678: conclave.vault.v1.Crypto.Mac:output_type -> conclave.vault.v1.MacReply
+	107, // 679: conclave.vault.v1.Crypto.VerifyMac:output_type -> conclave.vault.v1.VerifyReply
+	113, // 680: conclave.vault.v1.Crypto.Encrypt:output_type -> conclave.vault.v1.EncryptReply
+	115, // 681: conclave.vault.v1.Crypto.Decrypt:output_type -> conclave.vault.v1.DecryptReply
+	119, // 682: conclave.vault.v1.Crypto.GenerateDataKey:output_type -> conclave.vault.v1.GenerateDataKeyReply
+	117, // 683: conclave.vault.v1.Crypto.Rewrap:output_type -> conclave.vault.v1.RewrapReply
+	124, // 684: conclave.vault.v1.Crypto.Agree:output_type -> conclave.vault.v1.AgreeReply
+	122, // 685: conclave.vault.v1.Crypto.GetTangAdvertisement:output_type -> conclave.vault.v1.TangReply
+	122, // 686: conclave.vault.v1.Crypto.RecoverTang:output_type -> conclave.vault.v1.TangReply
+	126, // 687: conclave.vault.v1.Crypto.Encapsulate:output_type -> conclave.vault.v1.EncapsulateReply
+	128, // 688: conclave.vault.v1.Crypto.Decapsulate:output_type -> conclave.vault.v1.DecapsulateReply
+	100, // 689: conclave.vault.v1.Crypto.Batch:output_type -> conclave.vault.v1.BatchReply
+	100, // 690: conclave.vault.v1.Crypto.Stream:output_type -> conclave.vault.v1.BatchReply
+	20,  // 691: conclave.vault.v1.Objects.CreateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 692: conclave.vault.v1.Objects.GetObject:output_type -> conclave.vault.v1.ObjectReply
+	21,  // 693: conclave.vault.v1.Objects.FetchObject:output_type -> conclave.vault.v1.FetchObjectReply
+	23,  // 694: conclave.vault.v1.Objects.EncryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	23,  // 695: conclave.vault.v1.Objects.DecryptObject:output_type -> conclave.vault.v1.ObjectCipherReply
+	25,  // 696: conclave.vault.v1.Objects.LocateObjects:output_type -> conclave.vault.v1.LocateObjectsReply
+	20,  // 697: conclave.vault.v1.Objects.UpdateObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 698: conclave.vault.v1.Objects.DestroyObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 699: conclave.vault.v1.Objects.RestoreObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 700: conclave.vault.v1.Objects.RenameObject:output_type -> conclave.vault.v1.ObjectReply
+	20,  // 701: conclave.vault.v1.Objects.ImportObject:output_type -> conclave.vault.v1.ObjectReply
+	32,  // 702: conclave.vault.v1.Objects.GetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	32,  // 703: conclave.vault.v1.Objects.SetObjectFolder:output_type -> conclave.vault.v1.ObjectFolderReply
+	133, // 704: conclave.vault.v1.Cluster.Status:output_type -> conclave.vault.v1.StatusReply
+	135, // 705: conclave.vault.v1.Cluster.ListCalendar:output_type -> conclave.vault.v1.ListCalendarReply
+	79,  // 706: conclave.vault.v1.Cluster.AcknowledgeAlert:output_type -> conclave.vault.v1.OrderReply
+	151, // 707: conclave.vault.v1.Cluster.ListNodes:output_type -> conclave.vault.v1.ListNodesReply
+	156, // 708: conclave.vault.v1.Cluster.CreateJoinToken:output_type -> conclave.vault.v1.CreateJoinTokenReply
+	158, // 709: conclave.vault.v1.Cluster.IssueCertificate:output_type -> conclave.vault.v1.IssueCertificateReply
+	79,  // 710: conclave.vault.v1.Cluster.RevokeCertificate:output_type -> conclave.vault.v1.OrderReply
+	164, // 711: conclave.vault.v1.Cluster.ListCertificates:output_type -> conclave.vault.v1.ListCertificatesReply
+	168, // 712: conclave.vault.v1.Cluster.CreateToken:output_type -> conclave.vault.v1.TokenReply
+	168, // 713: conclave.vault.v1.Cluster.RenewToken:output_type -> conclave.vault.v1.TokenReply
+	168, // 714: conclave.vault.v1.Cluster.RevokeToken:output_type -> conclave.vault.v1.TokenReply
+	170, // 715: conclave.vault.v1.Cluster.ListTokens:output_type -> conclave.vault.v1.ListTokensReply
+	172, // 716: conclave.vault.v1.Cluster.ListOwnCredentials:output_type -> conclave.vault.v1.ListOwnCredentialsReply
+	79,  // 717: conclave.vault.v1.Cluster.TrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	79,  // 718: conclave.vault.v1.Cluster.DistrustAuthority:output_type -> conclave.vault.v1.OrderReply
+	79,  // 719: conclave.vault.v1.Cluster.DenyForeign:output_type -> conclave.vault.v1.OrderReply
+	181, // 720: conclave.vault.v1.Cluster.ListTrusted:output_type -> conclave.vault.v1.ListTrustedReply
+	161, // 721: conclave.vault.v1.Cluster.GetAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	161, // 722: conclave.vault.v1.Cluster.ReplaceAuthority:output_type -> conclave.vault.v1.AuthorityReply
+	79,  // 723: conclave.vault.v1.Cluster.Seal:output_type -> conclave.vault.v1.OrderReply
+	183, // 724: conclave.vault.v1.Cluster.ChangeNode:output_type -> conclave.vault.v1.ChangeNodeReply
+	146, // 725: conclave.vault.v1.Cluster.RaiseFeatureLevel:output_type -> conclave.vault.v1.RaiseFeatureLevelReply
+	185, // 726: conclave.vault.v1.Cluster.SaveBackup:output_type -> conclave.vault.v1.SaveBackupReply
+	149, // 727: conclave.vault.v1.Cluster.ConfirmClock:output_type -> conclave.vault.v1.ConfirmClockReply
+	190, // 728: conclave.vault.v1.Access.ChangeGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	190, // 729: conclave.vault.v1.Access.ListGrants:output_type -> conclave.vault.v1.ListGrantsReply
+	192, // 730: conclave.vault.v1.Access.ListGrantChanges:output_type -> conclave.vault.v1.ListGrantChangesReply
+	79,  // 731: conclave.vault.v1.Access.StartReview:output_type -> conclave.vault.v1.OrderReply
+	79,  // 732: conclave.vault.v1.Access.DecideReview:output_type -> conclave.vault.v1.OrderReply
+	79,  // 733: conclave.vault.v1.Access.ChangeGroup:output_type -> conclave.vault.v1.OrderReply
+	197, // 734: conclave.vault.v1.Access.ListGroups:output_type -> conclave.vault.v1.ListGroupsReply
+	200, // 735: conclave.vault.v1.Access.Explain:output_type -> conclave.vault.v1.ExplainReply
+	202, // 736: conclave.vault.v1.Access.WhoCan:output_type -> conclave.vault.v1.WhoCanReply
+	205, // 737: conclave.vault.v1.Access.ReplayUses:output_type -> conclave.vault.v1.ReplayUsesReply
+	207, // 738: conclave.vault.v1.Access.AnalyseIncident:output_type -> conclave.vault.v1.AnalyseIncidentReply
+	210, // 739: conclave.vault.v1.Access.AnalyseDismissal:output_type -> conclave.vault.v1.AnalyseDismissalReply
+	79,  // 740: conclave.vault.v1.Approvals.RequireApproval:output_type -> conclave.vault.v1.OrderReply
+	215, // 741: conclave.vault.v1.Approvals.ListApprovals:output_type -> conclave.vault.v1.ListApprovalsReply
+	218, // 742: conclave.vault.v1.Approvals.ListRequests:output_type -> conclave.vault.v1.ListRequestsReply
+	220, // 743: conclave.vault.v1.Approvals.GetRequest:output_type -> conclave.vault.v1.RequestReply
+	220, // 744: conclave.vault.v1.Approvals.DecideRequest:output_type -> conclave.vault.v1.RequestReply
+	220, // 745: conclave.vault.v1.Approvals.ExecuteRequest:output_type -> conclave.vault.v1.RequestReply
+	227, // 746: conclave.vault.v1.Approvals.ListPasskeys:output_type -> conclave.vault.v1.ListPasskeysReply
+	79,  // 747: conclave.vault.v1.Approvals.AddPasskey:output_type -> conclave.vault.v1.OrderReply
+	79,  // 748: conclave.vault.v1.Approvals.RevokePasskeys:output_type -> conclave.vault.v1.OrderReply
+	79,  // 749: conclave.vault.v1.Approvals.SetPasskeyAddress:output_type -> conclave.vault.v1.OrderReply
+	79,  // 750: conclave.vault.v1.Approvals.StartLockdown:output_type -> conclave.vault.v1.OrderReply
+	79,  // 751: conclave.vault.v1.Approvals.LiftLockdown:output_type -> conclave.vault.v1.OrderReply
+	235, // 752: conclave.vault.v1.Approvals.ListLockdowns:output_type -> conclave.vault.v1.ListLockdownsReply
+	239, // 753: conclave.vault.v1.Logins.GetProvider:output_type -> conclave.vault.v1.GetProviderReply
+	248, // 754: conclave.vault.v1.Logins.Login:output_type -> conclave.vault.v1.LoginReply
+	241, // 755: conclave.vault.v1.Logins.RelayLogin:output_type -> conclave.vault.v1.RelayLoginReply
+	248, // 756: conclave.vault.v1.Logins.ExchangeToken:output_type -> conclave.vault.v1.LoginReply
+	243, // 757: conclave.vault.v1.Logins.GetSelf:output_type -> conclave.vault.v1.GetSelfReply
+	250, // 758: conclave.vault.v1.Logins.EnrolFactor:output_type -> conclave.vault.v1.EnrolFactorReply
+	79,  // 759: conclave.vault.v1.Logins.AddSecurityKey:output_type -> conclave.vault.v1.OrderReply
+	252, // 760: conclave.vault.v1.Logins.VerifyFactor:output_type -> conclave.vault.v1.VerifyFactorReply
+	79,  // 761: conclave.vault.v1.Logins.ResetFactor:output_type -> conclave.vault.v1.OrderReply
+	322, // 762: conclave.vault.v1.Issuers.GetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	325, // 763: conclave.vault.v1.Issuers.ListIssuers:output_type -> conclave.vault.v1.ListIssuersReply
+	322, // 764: conclave.vault.v1.Issuers.SetIssuer:output_type -> conclave.vault.v1.IssuerReply
+	327, // 765: conclave.vault.v1.Issuers.CheckIssuer:output_type -> conclave.vault.v1.CheckIssuerReply
+	322, // 766: conclave.vault.v1.Issuers.SetTemplate:output_type -> conclave.vault.v1.IssuerReply
+	322, // 767: conclave.vault.v1.Issuers.DeleteTemplate:output_type -> conclave.vault.v1.IssuerReply
+	332, // 768: conclave.vault.v1.Issuers.RequestCertificate:output_type -> conclave.vault.v1.RequestCertificateReply
+	338, // 769: conclave.vault.v1.Issuers.IssueAuthority:output_type -> conclave.vault.v1.IssuedReply
+	338, // 770: conclave.vault.v1.Issuers.IssueX509:output_type -> conclave.vault.v1.IssuedReply
+	338, // 771: conclave.vault.v1.Issuers.IssueSSH:output_type -> conclave.vault.v1.IssuedReply
+	337, // 772: conclave.vault.v1.Issuers.IssueJWT:output_type -> conclave.vault.v1.IssueJWTReply
+	338, // 773: conclave.vault.v1.Issuers.GetIssued:output_type -> conclave.vault.v1.IssuedReply
+	342, // 774: conclave.vault.v1.Issuers.ListIssued:output_type -> conclave.vault.v1.ListIssuedReply
+	338, // 775: conclave.vault.v1.Issuers.RevokeIssued:output_type -> conclave.vault.v1.IssuedReply
+	345, // 776: conclave.vault.v1.Issuers.GetPublished:output_type -> conclave.vault.v1.GetPublishedReply
+	288, // 777: conclave.vault.v1.Wallets.CreateWallet:output_type -> conclave.vault.v1.WalletReply
+	288, // 778: conclave.vault.v1.Wallets.GetWallet:output_type -> conclave.vault.v1.WalletReply
+	291, // 779: conclave.vault.v1.Wallets.ListWallets:output_type -> conclave.vault.v1.ListWalletsReply
+	293, // 780: conclave.vault.v1.Wallets.GetWalletAddress:output_type -> conclave.vault.v1.WalletAddressReply
+	288, // 781: conclave.vault.v1.Wallets.SetWalletRules:output_type -> conclave.vault.v1.WalletReply
+	298, // 782: conclave.vault.v1.Wallets.ChangeAddressList:output_type -> conclave.vault.v1.AddressListsReply
+	298, // 783: conclave.vault.v1.Wallets.GetAddressLists:output_type -> conclave.vault.v1.AddressListsReply
+	288, // 784: conclave.vault.v1.Wallets.ReleaseWallet:output_type -> conclave.vault.v1.WalletReply
+	288, // 785: conclave.vault.v1.Wallets.SetWalletRescue:output_type -> conclave.vault.v1.WalletReply
+	305, // 786: conclave.vault.v1.Wallets.ConfirmWalletBackup:output_type -> conclave.vault.v1.ConfirmWalletBackupReply
+	308, // 787: conclave.vault.v1.Wallets.SignTransaction:output_type -> conclave.vault.v1.SignTransactionReply
+	309, // 788: conclave.vault.v1.Wallets.CheckTransaction:output_type -> conclave.vault.v1.CheckTransactionReply
+	311, // 789: conclave.vault.v1.Wallets.WalletHistory:output_type -> conclave.vault.v1.WalletHistoryReply
+	258, // 790: conclave.vault.v1.Log.ListEvents:output_type -> conclave.vault.v1.EventList
+	261, // 791: conclave.vault.v1.Log.ReadRecords:output_type -> conclave.vault.v1.ReadRecordsReply
+	268, // 792: conclave.vault.v1.Log.TreeHeads:output_type -> conclave.vault.v1.TreeHeadsReply
+	271, // 793: conclave.vault.v1.Log.GetCheckpoint:output_type -> conclave.vault.v1.CheckpointReply
+	273, // 794: conclave.vault.v1.Log.ProveKey:output_type -> conclave.vault.v1.ProveKeyReply
+	275, // 795: conclave.vault.v1.Log.ProveEvents:output_type -> conclave.vault.v1.ProveEventsReply
+	255, // 796: conclave.vault.v1.Log.Watch:output_type -> conclave.vault.v1.WatchReply
+	264, // 797: conclave.vault.v1.Log.ListUses:output_type -> conclave.vault.v1.ListUsesReply
+	388, // 798: conclave.vault.v1.Ceremonies.CollectCards:output_type -> conclave.vault.v1.CollectCardsReply
+	390, // 799: conclave.vault.v1.Ceremonies.OfferCard:output_type -> conclave.vault.v1.OfferCardReply
+	379, // 800: conclave.vault.v1.Ceremonies.StartGenesis:output_type -> conclave.vault.v1.CeremonyReply
+	379, // 801: conclave.vault.v1.Ceremonies.CommitEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	379, // 802: conclave.vault.v1.Ceremonies.RevealEntropy:output_type -> conclave.vault.v1.CeremonyReply
+	379, // 803: conclave.vault.v1.Ceremonies.AcknowledgeShare:output_type -> conclave.vault.v1.CeremonyReply
+	379, // 804: conclave.vault.v1.Ceremonies.StartUnseal:output_type -> conclave.vault.v1.CeremonyReply
+	366, // 805: conclave.vault.v1.Ceremonies.SubmitShare:output_type -> conclave.vault.v1.SubmitShareReply
+	379, // 806: conclave.vault.v1.Ceremonies.AbortCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	379, // 807: conclave.vault.v1.Ceremonies.StartRoster:output_type -> conclave.vault.v1.CeremonyReply
+	379, // 808: conclave.vault.v1.Ceremonies.SignRoster:output_type -> conclave.vault.v1.CeremonyReply
+	379, // 809: conclave.vault.v1.Ceremonies.StartAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	379, // 810: conclave.vault.v1.Ceremonies.SignAppointment:output_type -> conclave.vault.v1.CeremonyReply
+	379, // 811: conclave.vault.v1.Ceremonies.StartChange:output_type -> conclave.vault.v1.CeremonyReply
+	379, // 812: conclave.vault.v1.Ceremonies.Consent:output_type -> conclave.vault.v1.CeremonyReply
+	353, // 813: conclave.vault.v1.Ceremonies.RetireMaster:output_type -> conclave.vault.v1.RetireMasterReply
+	392, // 814: conclave.vault.v1.Ceremonies.Drill:output_type -> conclave.vault.v1.GetRostersReply
+	379, // 815: conclave.vault.v1.Ceremonies.GetCeremony:output_type -> conclave.vault.v1.CeremonyReply
+	378, // 816: conclave.vault.v1.Ceremonies.ListCeremonies:output_type -> conclave.vault.v1.ListCeremoniesReply
+	356, // 817: conclave.vault.v1.Ceremonies.GetMinutes:output_type -> conclave.vault.v1.GetMinutesReply
+	392, // 818: conclave.vault.v1.Ceremonies.GetRosters:output_type -> conclave.vault.v1.GetRostersReply
+	395, // 819: conclave.vault.v1.Ceremonies.GetViews:output_type -> conclave.vault.v1.GetViewsReply
+	645, // [645:820] is the sub-list for method output_type
+	470, // [470:645] is the sub-list for method input_type
+	470, // [470:470] is the sub-list for extension type_name
+	470, // [470:470] is the sub-list for extension extendee
+	0,   // [0:470] is the sub-list for field type_name
 }
 
 func init() { file_transport_vaultpb_vault_proto_init() }
@@ -37132,14 +37209,14 @@ func file_transport_vaultpb_vault_proto_init() {
 		(*ReplayUsesRequest_KeyClass)(nil),
 	}
 	file_transport_vaultpb_vault_proto_msgTypes[316].OneofWrappers = []any{}
-	file_transport_vaultpb_vault_proto_msgTypes[325].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[326].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_transport_vaultpb_vault_proto_rawDesc), len(file_transport_vaultpb_vault_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   404,
+			NumMessages:   405,
 			NumExtensions: 0,
 			NumServices:   12,
 		},
