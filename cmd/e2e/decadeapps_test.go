@@ -7,7 +7,9 @@ import (
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -69,6 +71,9 @@ func (d *decade) addApplications() {
 		}
 	}
 	d.types(settingUp, "apply --yes --change-rights -f "+file(d.t, policy))
+	// The packaged policy is applied again, and must then have every grant and group.
+	d.extendPolicy(string(regexp.MustCompile(`(?m)^grants:(\n .*)+`).Find(policy)))
+	d.extendPolicy("groups:\n  - {name: treasury, members: [" + strings.Join(treasurers, ", ") + "]}")
 	d.addIssuers()
 	d.tally.count("keys", d.countKeys())
 }

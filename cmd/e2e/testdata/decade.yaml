@@ -1,4 +1,5 @@
 # The classes and grants that TestADecade adds to the packaged policy. The test appends most of the keys.
+folders: {exclude: [payments]} # the packaged policy has its grant
 classes:
   - name: rewrapped
     lease: leased

@@ -68,6 +68,9 @@ func Run(ctx context.Context, d Deps, args []string) int {
 		err = kind.New(kind.InvalidArgument, err.Error(), nil)
 	}
 	env.report(cmd, err, errors.Is(ctx.Err(), context.Canceled))
+	if _, is := errors.AsType[ExplainedDrift](err); is {
+		return kind.ExitDrift
+	}
 	return kind.ExitCode(err)
 }
 
@@ -202,3 +205,9 @@ var ErrAlerts = errors.New("alerts are raised")
 
 // ErrDrift ends the program with kind.ExitDrift. The plan has said what differs, so it is not printed.
 var ErrDrift = errors.New("the cluster differs from the file")
+
+// ExplainedDrift is an error that is printed like any other, but ends the program with kind.ExitDrift.
+type ExplainedDrift struct{ Err error }
+
+func (d ExplainedDrift) Error() string { return d.Err.Error() }
+func (d ExplainedDrift) Unwrap() error { return d.Err }

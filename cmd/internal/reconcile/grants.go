@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -64,6 +65,7 @@ func (p *Plan) changeGrants(add []*vaultpb.Grant, remove ...string) func(context
 type ruleDiff struct {
 	fresh, common, extra []*vaultpb.Grant  // only in the file, in both, and only in the cluster
 	tightened            map[string]string // the ids of extra denies, each with the deny of the file that takes its place
+	spared               names             // the ids of extra grants that only --lift removes
 }
 
 // compareRules also registers the edits of rules.
@@ -97,8 +99,11 @@ func (p *Plan) compareRules(ctx context.Context) (diff ruleDiff, _ error) {
 		}
 	}
 	diff.tightened, err = p.tightenedDenies(diff)
+	diff.spared = names{}
 	for _, g := range diff.extra {
-		if !g.GetDeny() && p.Prune || g.GetDeny() && p.lifts(g.GetId()) || diff.tightened[g.GetId()] != "" {
+		diff.spared[g.GetId()] = p.databaseNeeds(g)
+		needsLift := g.GetDeny() || diff.spared[g.GetId()]
+		if !needsLift && p.Prune || needsLift && p.lifts(g.GetId()) || diff.tightened[g.GetId()] != "" {
 			p.access.planRemoval(ruleFact(g))
 		}
 	}
@@ -133,8 +138,15 @@ func (p *Plan) planRules(diff ruleDiff) error {
 		case g.GetDeny():
 			what := fmt.Sprintf("%s (by %s, reason %q)", ruleText(g), fsm.WhoOf(fsm.Actor(g.GetMadeBy())), g.GetReason())
 			c = p.extraDenial(ofDeny, id, "rule", what, id, nil)
+		case !diff.spared[id]:
+			c = p.extra(ofGrant, id, "rule", ruleText(g), restricts, nil)
+		case p.lifts(id):
+			c = p.add(ofGrant, id, remove, restricts, nil).note("rule", "remove "+ruleText(g))
 		default:
-			c = p.extra(ofGrant, id, "rule", ruleText(g), restricts, nil).removesAccess("").provide(subject(ofRules, g.GetWho()))
+			c = p.kept(ofGrant, id, "rule", ruleText(g)+" (a database may need it at its next start)", suggest.Command("--lift %s", id))
+		}
+		if !g.GetDeny() {
+			c.removesAccess("").provide(subject(ofRules, g.GetWho()))
 		}
 		if c.Action != keep {
 			p.guardRemoval(c, g)

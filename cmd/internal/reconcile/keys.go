@@ -44,6 +44,7 @@ type step struct {
 	risk      string // to the funds at its address
 	destroyed string // the warning that its new class destroys versions
 	doubt     string // why the key may not be the one that is meant
+	unstated  string // the part of doubt that the file could settle
 
 	missing   error        // it does not exist, and apply cannot create it
 	first     *Spec        // the part of want that only restricts, until it is written; nil: there is none
@@ -108,6 +109,9 @@ func (p *Plan) compareKeys(ctx context.Context, specs []Spec) ([]*step, error) {
 		}
 		if s.want.Class != nil && len(s.Changes) > 0 {
 			assigned = append(assigned, *s.want.Class)
+		}
+		if s.unstated != "" {
+			p.leftovers.keys = append(p.leftovers.keys, s.unstated)
 		}
 		for _, warning := range []string{s.doubt, s.risk} {
 			if warning != "" {
@@ -194,6 +198,9 @@ func (p *Plan) planKey(ctx context.Context, s *step) error {
 				return err
 			} else if who != "" {
 				s.doubt = fmt.Sprintf("%s was made by %s: %s", s.Name, who, doubts)
+				if all := want.unstated(have); len(all) > 0 {
+					s.unstated = fmt.Sprintf("%s (made by %s: %s)", subject(ofKey, s.Name), who, strings.Join(all, "; "))
+				}
 			}
 		}
 	}

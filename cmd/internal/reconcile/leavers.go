@@ -50,7 +50,7 @@ func (p *Plan) removeMembers(l leavers) {
 	case p.Prune:
 		p.leave(l, l.members, restricts, "")
 	default:
-		p.kept(ofGroup, l.group, "members", strings.Join(l.members, ", "), "--prune")
+		p.keptAccess(ofGroup, l.group, "members", strings.Join(l.members, ", "))
 	}
 }
 

@@ -53,6 +53,7 @@ type Plan struct {
 	access    *access
 	keyFacts  map[string]keyFacts // of the keys in the model
 	leavers   []leavers
+	leftovers leftovers
 	keepsDeny names // the denies that the file has, by ruleKey
 }
 
@@ -125,6 +126,9 @@ func (p *Plan) add(of, name, action string, e effect, write func(context.Context
 func (p *Plan) extra(of, name, field, what string, e effect, write func(context.Context) error) *change {
 	if p.Prune {
 		return p.add(of, name, remove, e, write).note(field, "remove "+what)
+	}
+	if e == restricts {
+		return p.keptAccess(of, name, field, what)
 	}
 	return p.kept(of, name, field, what, "--prune")
 }

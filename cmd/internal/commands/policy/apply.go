@@ -37,7 +37,8 @@ func applyCommand(e *cli.Env) *cobra.Command {
 		Use: "apply", Short: "Create and update keys and the policy from a YAML file", Args: cobra.NoArgs,
 		Long: `Create and update keys and the policy from a YAML file. The command shows its plan and asks for confirmation. It makes the
 changes that restrict access before those that widen it, but keeps a grant until its replacement is in force. A change that needs
-approval opens a request, and the command exits with code 5. If you run it again, it makes only the remaining changes.
+approval opens a request, and the command exits with code 5. If you run it again, it makes only the remaining changes. If the
+file's sections lack access that --prune would remove, the command makes the other changes, and then exits with code 12.
 
 It never destroys a key, and does not change keys or sections that the file omits. A change that takes a key out of a lockdown is
 marked in the plan, and needs approval. conclave help bulk describes the format of keys, conclave help policy that of the other
@@ -62,14 +63,16 @@ sections, and conclave export writes such a file.`,
 		fmt.Sprintf("only show the plan, and exit with code %d if the cluster differs from the file", kind.ExitDrift))
 	f.BoolVar(&a.ChangeRights, "change-rights", false,
 		"with --yes: also change the policy, and the users, class, usage limit and exportability of existing keys")
-	f.BoolVar(&a.Prune, "prune", false, "remove what the file's sections lack within its folders, except keys and anything that denies")
+	f.BoolVar(&a.Prune, "prune", false,
+		"remove what the file's sections lack within its folders, except keys, anything that denies, and databases' grants")
 	f.Var(cli.Period{Into: &a.idleFor}, "idle-for",
 		"change nothing if a removal cuts off a caller of this recent time, a client that fetches keys, or unknown callers; for example 90d")
 	f.BoolVar(&a.AcceptGaps, "accept-gaps", false,
 		"with --idle-for: go by the recorded callers, even if the record has a gap, as after the loss of a node")
 	f.BoolVar(&a.ApplyDenies, "apply-denies", false,
 		"if --idle-for stops the file, still apply its new denies, and exit with code 1")
-	listflag.LinesVar(f, &a.Lift, "lift", "remove a deny that the file lacks, by the `name` that the plan shows; repeatable")
+	listflag.LinesVar(f, &a.Lift, "lift",
+		"remove a deny or a database's grant that the file lacks, by the `name` that the plan shows; repeatable")
 	f.StringVar(&a.Secrets, "secrets", "", "`directory` with the files PROVIDER.client_secret and PROVIDER.discovery_token")
 	f.StringVar(&a.Reason, "reason", "", "reason to record in the log for changes of the policy, and when keys move to another class")
 	cli.Required(c, "file")
@@ -137,6 +140,9 @@ func (a *applier) run(ctx context.Context, c *client.Client) error {
 	}
 	if err == nil && a.check && diff != "" {
 		return cli.ErrDrift
+	}
+	if left := p.Leftovers(); err == nil && left != nil && (a.check || !a.DryRun) {
+		return cli.ExplainedDrift{Err: left}
 	}
 	return err
 }
