@@ -130,3 +130,9 @@ func (a Assessment) CompetingTransaction() string {
 	}
 	return ""
 }
+
+// RepeatsTransfer reports whether the wallet has signed the assessed transfer before, with the same nonce, inputs or bytes. Its fee may
+// differ. If the wallet remembers only the withdrawal id, the payments are presumed to be the same.
+func (a Assessment) RepeatsTransfer() bool {
+	return a.decision.known != nil || a.decision.replacedExpiredID != ""
+}

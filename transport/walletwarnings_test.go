@@ -45,17 +45,19 @@ func TestWarningsAndTheRescueOfASafe(t *testing.T) {
 		return err
 	}
 	rules.Rescue = tokenAddress
-	w.warned(setRules(), "the rescue address is the contract or mint of USD")
-	created, err := w.admin.CreateWallet(w.Context(), &vaultpb.CreateWalletRequest{Name: "other", Chain: "ethereum", Rules: rules})
-	if !strings.Contains(fmt.Sprint(created.GetWarnings()), "the rescue address is") {
-		w.Errorf("a new wallet: %q, %v", created.GetWarnings(), err)
+	_, err := w.admin.CreateWallet(w.Context(), &vaultpb.CreateWalletRequest{Name: "other", Chain: "ethereum", Rules: rules})
+	for _, err := range []error{err, setRules()} {
+		if kind.Of(err) != kind.InvalidArgument || !strings.Contains(err.Error(), "is the contract or mint of USD") {
+			w.Errorf("a token's contract as the rescue address: %v", err)
+		}
 	}
 	rules.Rescue, rules.Chains[0].Safes = shopAddress, []string{ownedSafe}
 	w.approves(setRules())
 	must(w, setRules())
 
-	for range 2 { // the second call finds its request open
-		w.warned(w.sign(sending(0, tokenAddress, 2, "")), "a recipient is the contract or mint of USD")
+	walletRefuses(w.T, w.admin, sending(0, tokenAddress, 2, ""), kind.Denied, "the money would be lost")
+	for range 2 { // a Safe's call is not refused, and the second call finds its request open
+		w.warned(w.sign(safeMessage(ownedSafe, tokenAddress, 0)), "is the contract or mint of USD")
 	}
 	err = w.sign(safeMessage(ownedSafe, shopAddress, 1))
 	w.warned(err, "dataGas and baseGas disagree")

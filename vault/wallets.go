@@ -22,7 +22,7 @@ func (ks *Keys) CreateWallet(
 	spec, algorithm, invalid := spec.Normal(imports)
 	n.Algorithm, n.Labels = algorithm, sorted(ks.plane.State().NormalLabels(n.Labels))
 	// A refusal for missing rights takes precedence over the other errors. All checks come before the import, which uses up the import key.
-	err := cmp.Or(ks.mayName(ctx, c, action, n), invalid)
+	err := cmp.Or(ks.mayName(ctx, c, action, n), invalid, spec.CheckRescueAddress(ks.plane.State()))
 	if err != nil {
 		return fsm.Result{}, err
 	}

@@ -62,6 +62,9 @@ func (s walletsServer) ListWallets(ctx context.Context, r *vaultpb.ListWalletsRe
 func (s walletsServer) GetWalletAddress(ctx context.Context, r *vaultpb.GetWalletAddressRequest) (*vaultpb.WalletAddressReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.WalletAddressReply, error) {
 		a, w, err := s.vault.Wallets.Address(ctx, c, fsm.KeyName(r.GetName()), r.GetPath())
+		if err == nil && !r.GetForRescue() {
+			err = w.CheckReceives()
+		}
 		if err != nil {
 			return nil, err
 		}

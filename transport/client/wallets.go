@@ -104,6 +104,7 @@ func (w Wallets) List(ctx context.Context) iter.Seq2[Wallet, error] {
 
 // Address returns the address at a path of an HD wallet, such as "0/5". An empty path gives any wallet's first address.
 // Read the warnings before you hand the address out: they say, for example, that the wallet is in no backup yet.
+// It fails with kind.KeyState for a wallet that is compromised, deactivated or being destroyed.
 func (w Wallets) Address(ctx context.Context, name, path string) (address string, warnings []string, err error) {
 	reply, err := w.client.GetWalletAddress(ctx, &vaultpb.GetWalletAddressRequest{Name: name, Path: path})
 	if err == nil && reply.GetAddress() == "" {

@@ -115,7 +115,8 @@ func (s *Server) accounts(ctx context.Context, _ []json.RawMessage, o options) (
 		if o.Wallet == "" {
 			return nil, badParams("a path needs the name of a wallet")
 		}
-		at, err := s.wallets.GetWalletAddress(ctx, &vaultpb.GetWalletAddressRequest{Name: o.Wallet, Path: o.Path})
+		// These are senders, and not addresses for deposits, so a rescue needs them too.
+		at, err := s.wallets.GetWalletAddress(ctx, &vaultpb.GetWalletAddressRequest{Name: o.Wallet, Path: o.Path, ForRescue: true})
 		if err != nil {
 			return nil, err
 		}

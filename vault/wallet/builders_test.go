@@ -141,5 +141,9 @@ func (h hotWallet) solana(d draft) []byte {
 	if d.unsupported {
 		tables = slices.Concat([]byte{1}, make([]byte, 32), []byte{1, 7, 0})
 	}
+	if [32]byte(accounts[32:]) == [32]byte{} { // the recipient is the System program, and no account is listed twice
+		price[0], transfer[0] = 2, 1
+		return slices.Concat([]byte{0x80, 1, 0, 1, 3}, accounts[:32], accounts[64:], d.blockhash(), []byte{2}, price, transfer, tables)
+	}
 	return slices.Concat([]byte{0x80, 1, 0, 2, 4}, accounts, d.blockhash(), []byte{2}, price, transfer, tables)
 }

@@ -72,12 +72,22 @@ func (w Wallet) Warnings() (all []string) {
 	return all
 }
 
+// CheckReceives refuses a wallet that can no longer spend under its rules, so that nobody hands out its address for a deposit.
+func (w Wallet) CheckReceives() error {
+	state := w.Key.PrimaryVersion().State
+	if w.Key.SigningAction() != fsm.OpSignRescue && state != fsm.StateDestroyScheduled {
+		return nil
+	}
+	return fmt.Errorf("%w: wallet %s is %s, so nobody should pay to it; if you need its addresses to move the funds, pass --for-rescue "+
+		"(for_rescue in the API)", guard.ErrKeyState, w.Key.Name, state)
+}
+
 // shortPeriod is the least that is not taken for a mistake.
 const shortPeriod = time.Hour
 
 // Cautions are the Warnings, and what those who run the wallet must know.
 func (w Wallet) Cautions() []string {
-	all := append(w.Warnings(), rulesWarnings(w.Account.Chain, &w.Rules)...)
+	all := append(w.Warnings(), rulesWarnings(w.State, w.Account, &w.Rules)...)
 	if w.RescueAt(w.State.Time()) != nil {
 		all = append(all, leftBehind(w.Wallet)...)
 	}
@@ -257,6 +267,11 @@ func (k *Keeper) SetRules(ctx context.Context, c policy.Principal, id fsm.Reques
 	}
 	if set.Rules, err = NormalRules(w.Account, set.Rules); err != nil {
 		return w, err
+	}
+	if set.Rules.Rescue != w.Rules.Rescue { // a wallet that has an unsafe one must still be able to tighten its rules
+		if err := checkRescueAddress(s, w.Account, &set.Rules); err != nil {
+			return w, err
+		}
 	}
 	if set.Address, err = k.firstAddress(w, set.Rules.Descriptor); err != nil {
 		return w, err

@@ -30,7 +30,7 @@ func (k *Keeper) SetRescue(ctx context.Context, c policy.Principal, id fsm.Reque
 // complete adds what a plan may leave out, and spells its name and addresses as replicas compare them.
 func (w Wallet) complete(p fsm.RescuePlan) (*fsm.RescuePlan, error) {
 	c, err := ChainOf(w.Account.Chain)
-	if err != nil {
+	if err = cmp.Or(err, checkRescueAddress(w.State, w.Account, &w.Rules)); err != nil {
 		return nil, err
 	}
 	n := speller{chain: c, network: w.Account.Network}

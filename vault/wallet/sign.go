@@ -31,6 +31,7 @@ type job struct {
 	use        guard.Request
 	assessment fsm.Assessment
 	untimely   string // why the chain would not accept the transaction now; empty: it would
+	mistaken   bool   // refuseMistake has refused it
 }
 
 func (j job) decoded() bool { return j.Command.Transfer.Kind != "" }
@@ -64,6 +65,7 @@ func (k *Keeper) prepare(s *fsm.State, c policy.Principal, action fsm.Action, r 
 		s.Wallets().MatchRestoredSpend(&j.Command, j.HasID)
 	}
 	j.assessment = s.Wallets().AssessBeforeProposal(&j.Command, j.use.Op, c.ID)
+	j.refuseMistake(w.Wallet)
 	j.Warnings = append(j.Warnings, j.retryWarnings()...)
 	now, _ := k.plane.Clock.Known() // the state of an idle cluster has an old time
 	j.untimely = j.judgeExpiration(max(s.Time(), fsm.TimeOf(now)))

@@ -15,7 +15,7 @@ const namedRecipients = 4
 
 // warnings names what the rules allow, but the caller hardly wants.
 func (j job) warnings() (all []string) {
-	if j.state == nil { // the caller was refused before the wallet was found
+	if j.state == nil || j.mistaken { // the caller was refused before the wallet was found, or the refusal says it all
 		return nil
 	}
 	if j.untimely != "" {
@@ -36,7 +36,7 @@ func commandWarnings(s *fsm.State, c fsm.Command) []string {
 		c = imported.Key
 	}
 	if created, is := c.(fsm.CreateKey); is && created.Wallet != nil {
-		return rulesWarnings(created.Wallet.Account.Chain, &created.Wallet.Rules)
+		return rulesWarnings(s, created.Wallet.Account, &created.Wallet.Rules)
 	}
 	w := s.Wallets().Of(fsm.KeyOf(c))
 	if w == nil {
@@ -48,9 +48,9 @@ func commandWarnings(s *fsm.State, c fsm.Command) []string {
 	case fsm.SignRescue:
 		return append(recipientWarnings(w, &c.Transfer), leftBehind(w)...)
 	case fsm.SetWalletRules:
-		return rulesWarnings(w.Account.Chain, &c.Rules)
+		return rulesWarnings(s, w.Account, &c.Rules)
 	case fsm.SetRescue:
-		return append(rulesWarnings(w.Account.Chain, &w.Rules), leftBehind(w)...)
+		return append(rulesWarnings(s, w.Account, &w.Rules), leftBehind(w)...)
 	}
 	return nil
 }
@@ -68,11 +68,8 @@ func withWarnings(err error, warnings func() []string) error {
 	return err
 }
 
-// doubt says why a payment to an address is probably lost, as the rest of a sentence about it; empty if nothing suggests that.
-func doubt(family fsm.Family, tokens []fsm.Asset, address string) string {
-	if i := slices.IndexFunc(tokens, func(a fsm.Asset) bool { return a.Contract == address }); i >= 0 {
-		return "is the contract or mint of " + tokens[i].Symbol + " itself, and what is paid to it is usually lost"
-	}
+// doubt says why a payment to an address may be lost, as the rest of a sentence about it; empty if nothing suggests that.
+func doubt(family fsm.Family, address string) string {
 	c, _ := ChainOf(family) // an unknown family has no such check
 	if checker, checks := c.(chain.RecipientChecker); checks {
 		return checker.Doubt(address)
@@ -80,43 +77,40 @@ func doubt(family fsm.Family, tokens []fsm.Asset, address string) string {
 	return ""
 }
 
+// recipientWarnings also names the burns that a wallet does not refuse: those inside a Safe's call, and those that it has signed before.
 func recipientWarnings(w *fsm.Wallet, t *fsm.Transfer) (all []string) {
-	var listed []fsm.Asset
-	if rules := w.Rules.Chain(t.ChainID); rules != nil {
-		listed = rules.Tokens
-	}
 	payments := t.Inner
-	if t.Kind == fsm.KindTransfer || t.Kind == fsm.KindBatch { // a call can pay a token's contract on purpose, such as to wrap coins
+	if isPlain(t) {
 		payments = t.Payments
+	}
+	for _, burn := range burns(w, t.ChainID, payments) {
+		all = append(all, "the recipient "+burn+", and what is paid to it is usually lost")
 	}
 	var doubted []string
 	for _, p := range payments {
 		if p.Allowance != fsm.NoAllowance || p.Own || slices.Contains(doubted, p.To) {
 			continue
 		}
-		tokens := listed
-		if p.To == p.Token { // a rescue also moves tokens that the rules do not list
-			tokens = append(slices.Clip(listed), fsm.Asset{Symbol: "the token", Contract: p.Token})
-		}
-		if why := doubt(w.Account.Chain, tokens, p.To); why != "" {
+		if why := doubt(w.Account.Chain, p.To); why != "" {
 			doubted, all = append(doubted, p.To), append(all, fmt.Sprintf("a recipient %s (%s)", why, p.To))
 		}
 	}
-	if len(all) > namedRecipients {
-		all = append(all[:namedRecipients], fmt.Sprintf("there are such warnings for %d recipients in all", len(doubted)))
-	}
-	return all
+	return firstRecipients(all)
 }
 
-func rulesWarnings(family fsm.Family, rules *fsm.WalletRules) []string {
-	if rules.Rescue == "" {
-		return nil
+// firstRecipients shortens a list that has one text for each recipient.
+func firstRecipients(all []string) []string {
+	if len(all) <= namedRecipients {
+		return all
 	}
-	var tokens []fsm.Asset
-	for _, c := range rules.Chains {
-		tokens = append(tokens, c.Tokens...)
+	return append(all[:namedRecipients:namedRecipients], fmt.Sprintf("there are %d such recipients in all", len(all)))
+}
+
+func rulesWarnings(s *fsm.State, a fsm.Account, rules *fsm.WalletRules) []string {
+	if why := whyRescueLoses(s, a, rules); why != "" { // rules that were stored earlier can have such an address
+		return []string{why}
 	}
-	if why := doubt(family, tokens, rules.Rescue); why != "" {
+	if why := doubt(a.Chain, rules.Rescue); rules.Rescue != "" && why != "" {
 		return []string{"the rescue address " + why}
 	}
 	return nil

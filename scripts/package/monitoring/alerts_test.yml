@@ -390,6 +390,7 @@ tests:
       - {series: 'conclave_alert{job="conclave", instance="n1", name="aws-credentials-ending"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="aws-mac-keys-rotating"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="addresses-ending"}', values: 1+0x5}
+      - {series: 'conclave_alert{job="conclave", instance="n1", name="wallet-rescue-unsafe"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="issuers-same-subject"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="issuers-addresses-open"}', values: 1+0x5}
       - {series: 'conclave_alert{job="conclave", instance="n1", name="issuers-stopped"}', values: 1+0x5}
@@ -448,6 +449,7 @@ tests:
           - {labels: '{alertname="ConclaveAwsCredentialsEnding"}', value: 1}
           - {labels: '{alertname="ConclaveAwsMacKeysRotating"}', value: 1}
           - {labels: '{alertname="ConclaveAddressesEnding"}', value: 1}
+          - {labels: '{alertname="ConclaveWalletRescueUnsafe"}', value: 1}
           - {labels: '{alertname="ConclaveIssuersSameSubject"}', value: 1}
           - {labels: '{alertname="ConclaveIssuersAddressesOpen"}', value: 1}
           - {labels: '{alertname="ConclaveIssuersStopped"}', value: 1}

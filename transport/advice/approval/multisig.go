@@ -60,7 +60,7 @@ func (ws *Wallets) ownKey(ctx context.Context, name fsm.KeyName, s signers) Fact
 	err := ws.mayRead(ctx, string(name))
 	var reply *vaultpb.WalletAddressReply
 	if err == nil {
-		reply, err = ws.client.GetWalletAddress(ctx, &vaultpb.GetWalletAddressRequest{Name: string(name)})
+		reply, err = ws.client.GetWalletAddress(ctx, &vaultpb.GetWalletAddressRequest{Name: string(name), ForRescue: true})
 	}
 	if err != nil {
 		return Fact{Name: title, Value: notKnown(err)}

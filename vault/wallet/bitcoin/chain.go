@@ -1,7 +1,10 @@
 package bitcoin
 
 import (
+	"bytes"
 	"cmp"
+
+	"github.com/btcsuite/btcd/txscript/v2"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/wallet/chain"
@@ -34,6 +37,18 @@ func (Chain) Open(a fsm.Account, publicKey []byte, addresses uint32) (chain.Acco
 func (Chain) ParseAddress(network, text string) (string, error) {
 	return ParseAddress(Network(network), text)
 }
+
+// IsZeroAddress implements chain.Chain.
+func (Chain) IsZeroAddress(network, text string) bool {
+	if _, err := ParseNetwork(network); err != nil {
+		return false
+	}
+	pushed, err := txscript.PushedData(Network(network).scriptOf(text)) // the last item is the hash or the witness program
+	return err == nil && len(pushed) > 0 && len(bytes.Trim(pushed[len(pushed)-1], "\x00")) == 0
+}
+
+// SampleAddress implements chain.Chain. Its private key is the number 1.
+func (Chain) SampleAddress() string { return "bc1qw508d6qejxtdg4y5r3zarvary0c5xw7kv8f3t4" }
 
 type account struct{ wallet Wallet }
 

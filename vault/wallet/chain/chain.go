@@ -21,6 +21,10 @@ type Chain interface {
 	Open(a fsm.Account, publicKey []byte, addresses uint32) (Account, error)
 	// ParseAddress returns an address in the one spelling that Decode uses, because replicas compare addresses as text.
 	ParseAddress(network, text string) (string, error)
+	// IsZeroAddress reports whether the key or hash of an address in that spelling is all zeros. Nobody can spend from such an address.
+	IsZeroAddress(network, address string) bool
+	// SampleAddress returns the rescue address that the manual shows for the chain, in that spelling.
+	SampleAddress() string
 }
 
 // Keys is how the keys of a curve are imported and extended. A chain on secp256k1 embeds hd.BIP32. Errors for a bad secret or path wrap

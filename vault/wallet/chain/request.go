@@ -74,6 +74,8 @@ type Decoded struct {
 	// Warnings name what is visibly wrong, but is not in the Transfer. The caller and the approvers read them, so they quote no text of
 	// the caller's.
 	Warnings []string
+	// Contradiction says how the request describes another transaction than the one that would be signed; empty if it does not.
+	Contradiction string
 	// Assemble takes one signature for each input.
 	Assemble func(signatures [][]byte) (Signed, error)
 }

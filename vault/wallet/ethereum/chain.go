@@ -47,6 +47,12 @@ func (Chain) ParseAddress(_, text string) (string, error) {
 	return spelled(address), err
 }
 
+// IsZeroAddress implements chain.Chain.
+func (Chain) IsZeroAddress(_, text string) bool { return text == spelled(Address{}) }
+
+// SampleAddress implements chain.Chain.
+func (Chain) SampleAddress() string { return "0x9999999999999999999999999999999999999999" }
+
 // spelled is an address in the state and in a confirmation: in lower case, which takes no Keccak to write.
 func spelled(a Address) string { return fmt.Sprintf("0x%x", a[:]) }
 

@@ -46,6 +46,12 @@ func (Chain) ParseAddress(_, text string) (string, error) {
 	return a.String(), err
 }
 
+// IsZeroAddress implements chain.Chain.
+func (Chain) IsZeroAddress(_, text string) bool { return text == address{}.String() }
+
+// SampleAddress implements chain.Chain.
+func (Chain) SampleAddress() string { return "BLbDu5FZUdSfLrGejhuaWw5iMJBo3j3TVRyPv9rfJyMA" }
+
 // Doubt implements chain.RecipientChecker. A multisig's vault is off the curve too, so this is no reason to refuse.
 func (Chain) Doubt(text string) string {
 	if a, err := parseAddress(text); err != nil || a.onCurve() {

@@ -45,6 +45,15 @@ func (Chain) ParseAddress(_, text string) (string, error) {
 	return a.String(), err
 }
 
+// IsZeroAddress implements chain.Chain.
+func (Chain) IsZeroAddress(_, text string) bool {
+	a, err := parseAddress(text)
+	return err == nil && a == address{}
+}
+
+// SampleAddress implements chain.Chain.
+func (Chain) SampleAddress() string { return "TPyNPixJNqQ5T2wtCvT7DE4D66JUrBn2Ew" }
+
 type account struct{ keys *hd.Account }
 
 // Address implements chain.Account.

@@ -17,12 +17,12 @@ var paymentJSON = fmt.Sprintf(`{"raw_data": {"contract": [{"type": "TransferCont
 func warns(t *testing.T, r chain.Request, want string) {
 	t.Helper()
 	d, err := wallet.Decode(r)
-	if got := strings.Join(d.Warnings, "\n"); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
+	if got := d.Contradiction + strings.Join(d.Warnings, "\n"); err != nil || !strings.Contains(got, want) || want == "" && got != "" {
 		t.Errorf("%s: got %q and %v, want %q", r.Transaction, got, err, want)
 	}
 }
 
-func TestAnEditOfRawDataGetsAWarning(t *testing.T) {
+func TestAnEditOfRawDataIsNoticed(t *testing.T) {
 	for _, c := range []struct{ before, after, want string }{
 		{shop, fmt.Sprintf("%X", shopBytes), ""},
 		{`: 5`, `: "5"`, ""},

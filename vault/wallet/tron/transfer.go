@@ -51,7 +51,7 @@ func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
 	d.Inputs = []hsm.WalletInput{sender.ECDSAInput(t.id())}
 	d.HasID = func(id string) bool { return id == fmt.Sprintf("%x", t.id()) }
 	d.Assemble = func(signatures [][]byte) (chain.Signed, error) { return t.assemble(signatures[0]) }
-	d.Warnings = t.warnings(rawData)
+	d.Warnings, d.Contradiction = t.warnings(), t.contradiction(rawData)
 	if own := r.ToPath != ""; r.Rescue && t.reclaims(own) {
 		d.Command.Transfer, err = t.reclamation()
 	} else {
@@ -60,11 +60,16 @@ func (a account) Decode(r chain.Request) (d chain.Decoded, _ error) {
 	return d, err
 }
 
-func (t *transaction) warnings(rawData json.RawMessage) (all []string) {
-	if names := t.disagreements(rawData); len(names) > 0 {
-		all = append(all, "the transaction's raw_data and raw_data_hex disagree in "+strings.Join(names, ", ")+
-			", and only raw_data_hex is signed: encode the transaction again after you edit it")
+func (t *transaction) contradiction(rawData json.RawMessage) string {
+	names := t.disagreements(rawData)
+	if len(names) == 0 {
+		return ""
 	}
+	return "the transaction's raw_data and raw_data_hex disagree in " + strings.Join(names, ", ") +
+		", and only raw_data_hex would be signed: encode the transaction again after you edit it, or pass only raw_data_hex"
+}
+
+func (t *transaction) warnings() (all []string) {
 	if t.contract == triggerType && t.feeLimit == 0 {
 		all = append(all, "the token transfer has no fee_limit, so it will probably fail for lack of energy: build it with one")
 	}

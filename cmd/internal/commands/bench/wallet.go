@@ -52,7 +52,7 @@ func (m *measurement) walletLoads(ctx context.Context, before []*load) ([]*load,
 	var nonce atomic.Uint64
 	sign := func(ctx context.Context, i int) error {
 		n := nonce.Add(1)
-		transfer := fmt.Sprintf(benchTransfer, n, n*7919%fsm.MaxListed) // a prime, so that look-ups are spread over the list
+		transfer := fmt.Sprintf(benchTransfer, n, 1+n*7919%fsm.MaxListed) // a prime, so that look-ups are spread over the list
 		_, err := signers[i].SignTransaction(ctx, &vaultpb.SignTransactionRequest{Name: name, Transaction: transfer})
 		return err
 	}
@@ -65,7 +65,7 @@ func (m *measurement) allowList(ctx context.Context) error {
 	for first := 0; first <= fsm.MaxListed; first += fsm.MaxStagedAddresses { // the last call has no addresses, and applies the others
 		req := &vaultpb.ChangeAddressListRequest{Name: benchList, Kind: "allow", Chain: string(fsm.Ethereum), Stage: "all"}
 		for n := first; n < min(first+fsm.MaxStagedAddresses, fsm.MaxListed); n++ {
-			req.Addresses = append(req.Addresses, fmt.Sprintf("0x%040d", n))
+			req.Addresses = append(req.Addresses, fmt.Sprintf("0x%040d", 1+n)) // no wallet pays the zero address
 		}
 		if _, err := m.writes[0].ChangeAddressList(ctx, req); err != nil {
 			return err

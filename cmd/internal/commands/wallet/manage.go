@@ -155,6 +155,8 @@ func addressCommand(e *cli.Env) *cobra.Command {
 	f.StringVar(&req.Path, "path", "", "`path` of an HD wallet's address, such as 0/5 (default: 0/0)")
 	f.BoolVar(&xpub, "xpub", false, "print the extended public key of an HD wallet; --field electrum_key prints it in Electrum's form")
 	f.BoolVar(&descriptor, "descriptor", false, "print a Bitcoin wallet's output descriptors, for receiving and then for change")
+	f.BoolVar(&req.ForRescue, "for-rescue", false,
+		"print it even if the wallet is compromised, deactivated or being destroyed, so that a payment to it may be lost")
 	c.MarkFlagsMutuallyExclusive("path", "xpub", "descriptor")
 	return c
 }
