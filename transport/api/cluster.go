@@ -152,10 +152,18 @@ func (s clusterServer) ConfirmClock(ctx context.Context, r *vaultpb.ConfirmClock
 func (s clusterServer) ChangeNode(ctx context.Context, r *vaultpb.ChangeNodeRequest) (*vaultpb.ChangeNodeReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.ChangeNodeReply, error) {
 		index, err := s.vault.Members.ChangeNode(ctx, c, fsm.RequestID(r.GetRequestId()), members.NodeChange{
-			Node: fsm.NodeID(r.GetNode()), Action: nodeActions[r.GetAction()], Reason: r.GetReason(), WithoutReceipts: r.GetWithoutReceipts(), Stolen: r.GetStolen(), KeepTokens: r.GetKeepTokens(),
+			Node: fsm.NodeID(r.GetNode()), Action: nodeActionOf(r), Reason: r.GetReason(), WithoutReceipts: r.GetWithoutReceipts(), Stolen: r.GetStolen(), KeepTokens: r.GetKeepTokens(),
 		})
 		return &vaultpb.ChangeNodeReply{Node: r.GetNode(), Index: index}, err
 	})
+}
+
+// nodeActionOf has every removal checked for the quorum that it leaves, unless it is forced.
+func nodeActionOf(r *vaultpb.ChangeNodeRequest) members.NodeAction {
+	if r.GetAction() == vaultpb.NodeAction_NODE_ACTION_REMOVE && !r.GetForce() {
+		return members.NodeRemoveIfSafe
+	}
+	return nodeActions[r.GetAction()]
 }
 
 // RaiseFeatureLevel implements vaultpb.ClusterServer.

@@ -17,7 +17,7 @@ func nodeSubject(id string) string { return "node/" + id }
 // order gives an order about a node, through any node but that one, and notes when it was acknowledged as a restriction of the node.
 func (f *faults) order(during string, n *node, action vaultpb.NodeAction) (lift func(), err error) {
 	r := restriction{subject: nodeSubject(n.id), during: during, sent: f.h.now()}
-	if _, err := insist(f.past[n.id].ChangeNode, &vaultpb.ChangeNodeRequest{Node: n.id, Action: action}); err != nil {
+	if _, err := insist(f.past[n.id].ChangeNode, &vaultpb.ChangeNodeRequest{Node: n.id, Action: action, Force: true}); err != nil {
 		return nil, fmt.Errorf("%s of %s: %w", action, n.id, err)
 	}
 	r.acked = f.h.now()

@@ -68,11 +68,8 @@ func (k *Keeper) ChangeNode(ctx context.Context, c policy.Principal, id fsm.Requ
 	if err := k.plane.Authorize(ctx, c, fsm.ActionOf(fsm.DrainNode{}), fsm.Resource{}); err != nil {
 		return 0, err
 	}
-	ifSafe := ch.Action == NodeRemoveIfSafe
-	if ifSafe && ch.Stolen {
-		return 0, fmt.Errorf("%w: the removal of a stolen node must not wait for other nodes; use %s", control.ErrInvalid, NodeRemove)
-	}
-	if ifSafe {
+	ifSafe := ch.Action == NodeRemoveIfSafe && !ch.Stolen // the removal of a stolen node must not wait for other nodes
+	if ch.Action == NodeRemoveIfSafe {
 		ch.Action = NodeRemove
 	}
 	command, err := ch.command()

@@ -257,8 +257,8 @@ var nodeOrders = []nodeOrder{
 			"More than half of the nodes in the custodians' roster must remain. Otherwise, the custodians must first sign a roster without " +
 			"the node (conclave ceremony roster --leave-out).\n\n" +
 			"The removal completes only when a majority of the remaining voters responds. Until then, the quorum depends on the node " +
-			"that is leaving. The command warns of that, and with --if-safe it refuses and changes nothing. As in conclave node " +
-			"can-restart, a voter with a failing HSM or a stalled disk does not count.\n\n" +
+			"that is leaving. The command therefore refuses such a removal, and changes nothing, unless you pass --force or " +
+			"--stolen. As in conclave node can-restart, a voter with a failing HSM or a stalled disk does not count.\n\n" +
 			"With --stolen, the command waits for neither receipts nor a new roster, " +
 			"and reports what an attacker who has the machine may know.",
 		action: vaultpb.NodeAction_NODE_ACTION_REMOVE, reason: true,
@@ -269,12 +269,11 @@ var nodeOrders = []nodeOrder{
 
 func nodeChange(e *cli.Env, o nodeOrder) *cobra.Command {
 	req := &vaultpb.ChangeNodeRequest{Action: o.action}
-	var ifSafe bool
 	c := cli.NameArg(e, cli.NodeNames, o.use, o.short, func(cmd *cobra.Command, c *client.Client, name string) error {
 		req.Node, req.RequestId = name, e.Flags.RequestID
 		change := func() (*vaultpb.ChangeNodeReply, error) { return c.ChangeNode(cmd.Context(), req) }
 		if o.action == vaultpb.NodeAction_NODE_ACTION_REMOVE {
-			r := removal{req: req, ifSafe: ifSafe}
+			r := removal{req: req}
 			if err := r.check(cmd.Context(), e, c); err != nil {
 				return err
 			}
@@ -316,7 +315,9 @@ func nodeChange(e *cli.Env, o nodeOrder) *cobra.Command {
 		e.AsksFirst(c)
 	}
 	if o.action == vaultpb.NodeAction_NODE_ACTION_REMOVE {
-		c.Flags().BoolVar(&ifSafe, "if-safe", false, "refuse unless a majority of the remaining voters responds and is fit")
+		c.Flags().Bool("if-safe", false, "refuse unless a majority of the remaining voters responds and is fit, as the command does by default")
+		c.Flags().BoolVar(&req.Force, "force", false, "remove the node even if the cluster may lose its quorum without it")
+		c.MarkFlagsMutuallyExclusive("if-safe", "force")
 		c.Flags().BoolVar(&req.Stolen, "stolen", false, "remove the node immediately because an attacker may have the machine; needs --reason")
 		c.Flags().BoolVar(&req.KeepTokens, "keep-tokens", false,
 			"with --stolen: do not revoke API tokens, because the machine was off and the attacker cannot have read any requests")

@@ -20,22 +20,18 @@ import (
 
 // removal is one run of node remove.
 type removal struct {
-	req    *vaultpb.ChangeNodeRequest
-	ifSafe bool
-	away   string // set by check: the voters for which the removal would wait
+	req  *vaultpb.ChangeNodeRequest
+	away string // set by check: the voters for which the removal would wait
 }
 
-// check warns, or with --if-safe refuses, if the quorum would depend on the node that leaves.
+// mustBeSafe reports whether the removal is refused if the quorum would depend on the node that leaves.
+func (r *removal) mustBeSafe() bool { return !r.req.GetForce() && !r.req.GetStolen() }
+
+// check refuses such a removal before the user is asked to confirm it, or warns of it.
 func (r *removal) check(ctx context.Context, e *cli.Env, c *client.Client) error {
-	if r.ifSafe && r.req.GetStolen() {
-		return kind.New(kind.InvalidArgument, "--if-safe does not go with --stolen: remove a stolen node at once", nil)
-	}
 	s, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
 	if err != nil {
-		if r.ifSafe {
-			return err
-		}
-		return nil // the removal's own error says more
+		return nil // the node checks too, and the removal's own error says more
 	}
 	name := r.req.GetNode()
 	short := shortfallWithout(s, name)
@@ -48,9 +44,9 @@ func (r *removal) check(ctx context.Context, e *cli.Env, c *client.Client) error
 		return n.GetId() == name && n.GetStanding() == fsm.StandingRemoving.String()
 	})
 	switch {
-	case r.ifSafe && !begun:
+	case r.mustBeSafe() && !begun:
 		return kind.New(kind.Conflict, fmt.Sprintf("node %s was not removed, because no majority of the other voters can be relied on", name),
-			map[string]string{kind.MetaTry: short.BeforeRemoval(name)})
+			map[string]string{kind.MetaTry: short.BeforeRemoval(name) + "; --force removes it anyway, and puts the quorum at risk"})
 	case len(short.Unfit) > 0:
 		e.Say("warning: without %s, the cluster can lose its quorum at the next election or restart, so add a node: %s",
 			name, strings.Join(short.Unfit, "; "))
@@ -77,7 +73,7 @@ func (r *removal) advice() string {
 // send requests the removal, after check.
 func (r *removal) send(ctx context.Context, c *client.Client) (*vaultpb.ChangeNodeReply, error) {
 	req := proto.CloneOf(r.req)
-	if r.ifSafe { // the node checks again, because a voter may have failed while the user was confirming
+	if r.mustBeSafe() { // a voter may have failed while the user was confirming, and with this action an older node checks too
 		req.Action = vaultpb.NodeAction_NODE_ACTION_REMOVE_IF_SAFE
 	}
 	reply, err := c.ChangeNode(ctx, req)
