@@ -56,7 +56,7 @@ func UseFilterFromPB(r *vaultpb.ListUsesRequest) (uses.UseFilter, error) {
 }
 
 func unansweredToPB(u uses.Unanswered) *vaultpb.UnansweredNode {
-	return &vaultpb.UnansweredNode{Node: string(u.Node), Error: u.Err.Error()}
+	return &vaultpb.UnansweredNode{Node: string(u.Node), Error: u.Err.Error(), Unreachable: u.Unreachable()}
 }
 
 func (s logServer) useToPB(e uses.Use) *vaultpb.Use {

@@ -108,6 +108,9 @@ func (g UseGap) asUnanswered(restored fsm.Time) Unanswered {
 	if g.Cause == usage.GapRemoved && g.To.Equal(restored.Time()) {
 		return Unanswered{g.Node, errors.New("the cluster was restored or recovered: " + g.Reason())}
 	}
+	if g.Cause == usage.GapUnreachable {
+		return Unanswered{g.Node, unreachableError{errors.New(g.Reason())}}
+	}
 	return Unanswered{g.Node, errors.New(g.Reason())}
 }
 

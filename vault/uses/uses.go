@@ -57,6 +57,17 @@ type Unanswered struct {
 	Err  error
 }
 
+// Unreachable reports whether the node is a member that did not answer, so that asking again may give the missing uses.
+func (u Unanswered) Unreachable() bool {
+	_, is := errors.AsType[unreachableError](u.Err)
+	return is
+}
+
+// unreachableError marks the reason why a member did not answer.
+type unreachableError struct{ error }
+
+func (e unreachableError) Unwrap() error { return e.error }
+
 // stretch is what one node's usage log has from a record on.
 type stretch struct {
 	node fsm.NodeID
@@ -206,11 +217,13 @@ func mergeUses(logs []stretch, limit int) UsePage {
 		case len(l.Entries) > 0:
 			at = l.Entries[0].Sequence
 		}
-		if err == nil && l.Missing > 0 {
+		if err != nil {
+			err = unreachableError{whyUnanswered(err)}
+		} else if l.Missing > 0 {
 			err = fmt.Errorf("its latest %d are not recorded, because its usage log or its disk is full", l.Missing)
 		}
 		if err != nil {
-			out.Unanswered = append(out.Unanswered, Unanswered{l.node, whyUnanswered(err)})
+			out.Unanswered = append(out.Unanswered, Unanswered{l.node, err})
 		}
 		cursors[i] = string(l.node) + ":" + strconv.FormatUint(at, 10)
 		if l.End != 0 {

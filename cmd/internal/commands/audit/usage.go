@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/advice/sheet"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/audit/archive"
 	"github.com/conclave-vault/conclave/vault/audit/proof"
@@ -67,13 +68,13 @@ func useOutcome(o cli.Object) any {
 func usageList(e *cli.Env) *cobra.Command {
 	var pages cli.Paging
 	var since, until, dir, keyFile string
-	var csv bool
+	var csv, allowMissing bool
 	query := &vaultpb.ListUsesRequest{}
 	c := &cobra.Command{
 		Use: "list", Short: "List individual key uses from the nodes' usage logs, oldest first", Args: cobra.NoArgs,
 		Long: `List individual uses of private and secret keys, oldest first. Each node logs its own operations, so the command queries all
-nodes. If a node does not respond, or has moved its oldest files to an archive, a message says which node's records are missing.
-With -o json, this is reported under "unanswered".
+nodes. If a member does not respond, the command prints the other nodes' records, and then exits with code 6. If a node has left, or has
+moved its oldest files to an archive, a message says so. With -o json, all of these are reported under "unanswered".
 
 The list includes refused key operations, other refused requests and refused connections. With --reads, it instead shows who read
 logs, certificates and shares. Each node applies the filters to its own log.
@@ -134,8 +135,15 @@ also need --log-key. They identify keys by ID. If you have specified a cluster, 
 			} else {
 				err = cli.PrintList(cmd, e, &pages, ask, query, useTable)
 			}
+			var silent []string
 			for _, m := range missing {
-				e.Say("uses of node %s are missing: %s", m.GetNode(), m.GetError())
+				if e.Say("uses of node %s are missing: %s", m.GetNode(), m.GetError()); m.GetUnreachable() {
+					silent = append(silent, m.GetNode())
+				}
+			}
+			if err == nil && len(silent) > 0 && !allowMissing {
+				return kind.New(kind.Unavailable, "the list is incomplete, because "+strings.Join(silent, " and ")+" did not answer",
+					map[string]string{kind.MetaTry: "the same command when every node answers, or with --allow-missing"})
 			}
 			return err
 		},
@@ -145,6 +153,7 @@ also need --log-key. They identify keys by ID. If you have specified a cluster, 
 	c.Flags().StringVar(&query.Node, "node", "", "only uses on this node")
 	c.Flags().StringVar(&dir, "data-dir", "", dataDirHelp)
 	c.Flags().StringVar(&keyFile, "log-key", "", logKeyHelp)
+	c.Flags().BoolVar(&allowMissing, "allow-missing", false, "succeed even if a member does not respond, so that its uses are missing")
 	c.MarkFlagsMutuallyExclusive("node", "data-dir")
 	sinceFlag(c, &since, "uses")
 	c.Flags().Var(cli.Instant{Into: &until}, "until", "only uses before this time")
