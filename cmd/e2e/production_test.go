@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"encoding/pem"
 	"fmt"
@@ -85,6 +86,8 @@ func newProductionSite(t *testing.T) *productionSite {
 func (s *productionSite) provision(n *member) {
 	s.desk.must(os.MkdirAll(n.dir, 0o700))
 	s.desk.must(os.MkdirAll(filepath.Join(s.mounts, n.id, "pin"), 0o700))
+	// The second disk is in memory, where init creates no PIN.
+	s.desk.must(os.WriteFile(filepath.Join(s.mounts, n.id, "pin", "pin"), []byte(rand.Text()), 0o600))
 	if !slices.Contains(s.accepted, "key-protection") {
 		socket, _ := softwareTPM(s.t, s.t.TempDir())
 		s.tpmFlags[n] = "--tpm " + socket

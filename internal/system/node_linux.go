@@ -43,6 +43,12 @@ func DiskSpace(dir string) (free, total uint64, err error) {
 	return s.Bavail * uint64(s.Bsize), s.Blocks * uint64(s.Bsize), nil
 }
 
+// InMemory reports whether a path exists on a file system that a reboot erases.
+func InMemory(path string) bool {
+	var s unix.Statfs_t
+	return unix.Statfs(path, &s) == nil && (uint32(s.Type) == unix.TMPFS_MAGIC || uint32(s.Type) == unix.RAMFS_MAGIC)
+}
+
 // OpenPath opens a directory with O_PATH. The result only identifies the directory, so the caller needs no permission to read it.
 func OpenPath(dir string) (*os.File, error) { return os.OpenFile(dir, unix.O_PATH|unix.O_DIRECTORY, 0) }
 

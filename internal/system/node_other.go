@@ -16,6 +16,7 @@ func AllocateAhead(*os.File, int64) error              { return errors.ErrUnsupp
 func PunchHole(*os.File, int64, int64) error           { return errors.ErrUnsupported }
 func DropCache(*os.File) error                         { return errors.ErrUnsupported }
 func MemoryFile(string) (*os.File, error)              { return nil, errors.ErrUnsupported }
+func InMemory(string) bool                             { return false }
 func DiskSpace(string) (free, total uint64, err error) { return 0, 0, errors.ErrUnsupported }
 func OpenPath(string) (*os.File, error)                { return nil, errors.ErrUnsupported }
 func OwnGroup(cmd *exec.Cmd)                           { cmd.Err = errors.ErrUnsupported }

@@ -134,7 +134,7 @@ func (n *node) openToken(context.Context) (err error) {
 	}
 	if stranger {
 		var made bool
-		if made, err = token.MakePIN(n.cfg); made {
+		if made, err = token.MakePINAtStart(n.cfg); made {
 			n.log.Info("a random PIN was made for this node's token, which does not open without it; keep a copy away from this disk", "file", n.cfg.HSM.PIN.File)
 		}
 		if err == nil {

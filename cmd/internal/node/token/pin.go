@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"path/filepath"
 
 	"github.com/conclave-vault/conclave/cmd/internal/node/config"
 	"github.com/conclave-vault/conclave/cmd/internal/strength"
@@ -46,14 +47,43 @@ func RandomPIN() ([]byte, error) {
 
 // MakePIN writes a random PIN to the file that the configuration names if neither that file nor a token is there, and reports whether it did. A
 // device has its PIN already, or gets it from Initialize.
+// It refuses to keep the only copy of the PIN in memory for a token on a disk.
 func MakePIN(cfg config.Config) (made bool, err error) {
-	if cfg.HSM.Type != config.SoftType {
+	if file := cfg.HSM.PIN.File; needsToken(cfg) && file != "" && wouldBeInMemory(file) && !wouldBeInMemory(softPath(cfg)) {
+		return false, fmt.Errorf("%s is on a file system in memory, so a PIN that is created there is lost at the next reboot, and this "+
+			"node's keys with it: write a PIN there yourself and restore it at every boot, or keep the PIN on a disk (conclave help pins)", file)
+	}
+	return MakePINAtStart(cfg)
+}
+
+// MakePINAtStart is MakePIN for a node that joins when it starts. It accepts any file system, because a start is never refused for that.
+func MakePINAtStart(cfg config.Config) (made bool, err error) {
+	if !needsToken(cfg) {
 		return false, nil
 	}
-	if _, err := os.Lstat(softPath(cfg)); !errors.Is(err, fs.ErrNotExist) {
-		return false, nil // no other PIN opens it than its own
-	}
 	return WritePIN(cfg.HSM.PIN.File)
+}
+
+// needsToken reports whether an embedded token has yet to be created. One that exists opens only with its own PIN.
+func needsToken(cfg config.Config) bool {
+	if cfg.HSM.Type != config.SoftType {
+		return false
+	}
+	_, err := os.Lstat(softPath(cfg))
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+// wouldBeInMemory reports whether a file is missing, and would be created on a file system in memory.
+func wouldBeInMemory(file string) bool {
+	// If the file hangs, creating or reading it reports that.
+	is, _ := stall.Read(context.Background(), file, func(string) (bool, error) {
+		for path := file; ; path = filepath.Dir(path) {
+			if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || path == filepath.Dir(path) {
+				return path != file && system.InMemory(path), nil
+			}
+		}
+	})
+	return is
 }
 
 // WritePIN writes a random PIN to a file that is not there, and reports whether it did.

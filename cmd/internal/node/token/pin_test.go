@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/node/token"
 	"github.com/conclave-vault/conclave/cmd/internal/strength"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/system"
 	"github.com/conclave-vault/conclave/internal/textfile"
 )
 
@@ -272,5 +273,31 @@ func TestACommonPINMakesNoToken(t *testing.T) {
 	}
 	if _, err := os.Stat(filepath.Join(cfg.DataDir, token.SoftFile)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a token was made: %v", err)
+	}
+}
+
+func TestNoPINIsInventedInMemoryForATokenOnADisk(t *testing.T) {
+	memory, err := os.MkdirTemp("/dev/shm", "conclave-test-")
+	if err != nil {
+		t.Skip(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(memory) })
+	cfg := configuration(t)
+	if !system.InMemory(memory) || system.InMemory(filepath.Dir(cfg.DataDir)) {
+		t.Skip("the test needs /dev/shm in memory, and its temporary files on a disk")
+	}
+	cfg.HSM.PIN.File = filepath.Join(memory, "pin")
+	if made, err := token.MakePIN(cfg); made || err == nil || !strings.Contains(err.Error(), "next reboot") {
+		t.Fatalf("made: %t, %v", made, err)
+	}
+	if made, err := token.MakePINAtStart(cfg); !made || err != nil {
+		t.Fatalf("at a node's first start: %t, %v", made, err)
+	}
+	if made, err := token.MakePIN(cfg); made || err != nil {
+		t.Errorf("a PIN that is there: %t, %v", made, err)
+	}
+	cfg.DataDir, cfg.HSM.PIN.File = filepath.Join(memory, "new", "data"), filepath.Join(memory, "other")
+	if made, err := token.MakePIN(cfg); !made || err != nil {
+		t.Errorf("with the data in memory too: %t, %v", made, err)
 	}
 }
