@@ -29186,16 +29186,17 @@ func (x *Roster) GetException() string {
 }
 
 type StartChangeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RequestId     string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Threshold     uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	Custodians    []*Custodian           `protobuf:"bytes,3,rep,name=custodians,proto3" json:"custodians,omitempty"` // all custodians of the next roster
-	NewMaster     bool                   `protobuf:"varint,4,opt,name=new_master,json=newMaster,proto3" json:"new_master,omitempty"`
-	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
-	Ttl           *durationpb.Duration   `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"`             // 0: 1 hour
-	Exception     string                 `protobuf:"bytes,7,opt,name=exception,proto3" json:"exception,omitempty"` // see Roster
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	RequestId           string                 `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Threshold           uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	Custodians          []*Custodian           `protobuf:"bytes,3,rep,name=custodians,proto3" json:"custodians,omitempty"` // all custodians of the next roster
+	NewMaster           bool                   `protobuf:"varint,4,opt,name=new_master,json=newMaster,proto3" json:"new_master,omitempty"`
+	Reason              string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	Ttl                 *durationpb.Duration   `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"`                                                               // 0: 1 hour
+	Exception           string                 `protobuf:"bytes,7,opt,name=exception,proto3" json:"exception,omitempty"`                                                   // see Roster
+	AcceptExposedMaster bool                   `protobuf:"varint,8,opt,name=accept_exposed_master,json=acceptExposedMaster,proto3" json:"accept_exposed_master,omitempty"` // start the change even if former custodians can then recover the master key together
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *StartChangeRequest) Reset() {
@@ -29275,6 +29276,13 @@ func (x *StartChangeRequest) GetException() string {
 		return x.Exception
 	}
 	return ""
+}
+
+func (x *StartChangeRequest) GetAcceptExposedMaster() bool {
+	if x != nil {
+		return x.AcceptExposedMaster
+	}
+	return false
 }
 
 type ConsentRequest struct {
@@ -32321,7 +32329,7 @@ func (x *GetViewsReply) GetSealModes() []*SealMode {
 type SealMode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Mode          string                 `protobuf:"bytes,2,opt,name=mode,proto3" json:"mode,omitempty"`           // peers, ceremony or persistent
+	Mode          string                 `protobuf:"bytes,2,opt,name=mode,proto3" json:"mode,omitempty"`           // peers, ceremony or persistent; empty, and without a signature, if the node did not answer
 	Signature     []byte                 `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"` // ECDSA, ASN.1, with the node's identity key, over the nonce, the cluster and all of the above
 	Hsm           string                 `protobuf:"bytes,4,opt,name=hsm,proto3" json:"hsm,omitempty"`             // the model of its token, from the state of the node that was called; not signed
 	unknownFields protoimpl.UnknownFields
@@ -35389,7 +35397,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"generation\x12@\n" +
 	"\x0erestart_within\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\rrestartWithin\x12\x1c\n" +
-	"\texception\x18\v \x01(\tR\texception\"\x91\x02\n" +
+	"\texception\x18\v \x01(\tR\texception\"\xc5\x02\n" +
 	"\x12StartChangeRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1c\n" +
@@ -35401,7 +35409,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"new_master\x18\x04 \x01(\bR\tnewMaster\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12+\n" +
 	"\x03ttl\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x1c\n" +
-	"\texception\x18\a \x01(\tR\texception\"\xab\x01\n" +
+	"\texception\x18\a \x01(\tR\texception\x122\n" +
+	"\x15accept_exposed_master\x18\b \x01(\bR\x13acceptExposedMaster\"\xab\x01\n" +
 	"\x0eConsentRequest\x12\x1a\n" +
 	"\bceremony\x18\x01 \x01(\tR\bceremony\x12\x1c\n" +
 	"\tcustodian\x18\x02 \x01(\tR\tcustodian\x12)\n" +
