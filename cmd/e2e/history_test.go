@@ -211,7 +211,7 @@ func TestARollbackIsUndoneByARecovery(t *testing.T) {
 	g := c.guided(t, manualtest.Open(t, "recovery.md#quorum-lost"), "/etc/conclave/node.yaml", intact.config())
 	c.comparison(t, g.book, intact) // not run: the other runbook has chosen the node
 	g.line("sudo systemctl stop")
-	g.command = g.by("operator", g.line("conclave recover"))
+	g.command = append(g.by("operator", g.line("conclave recover")), "--lose-later-keys")
 	c.admin.refuses(t, 1, "stop all other servers", g.command...)
 	c.stop(t, c.nodes[0])
 	c.stop(t, c.nodes[1])

@@ -114,6 +114,17 @@ func TestASurvivorShowsThatItIsBehindTheBackup(t *testing.T) {
 			t.Errorf("%s has epoch %d and %d events, and the backup has epoch %d and %d events", n.id, epoch, events, savedEpoch, saved)
 		}
 	}
+
+	c.docs[2].Backup = map[string]string{"every": "24h", "directory": c.collected()}
+	c.docs[2].write(t, behind)
+	ask := []string{"recover", "--config", behind.config(), "--reason", "a fire"}
+	c.admin.refuses(t, 1, "nightly.backup has a later state", append(ask, "--admin", "dora", "--guide", filepath.Join(c.dir, "guide"))...)
+	ask = append(ask, "--out", filepath.Join(c.dir, "again.request"))
+	c.admin.refuses(t, 1, "--lose-later-keys", ask...)
+	said := c.admin.ok(t, append(ask, "--lose-later-keys")...).errors
+	if !strings.Contains(strings.Join(strings.Fields(said), " "), "lost on purpose") {
+		t.Errorf("the request does not name the loss:\n%s", said)
+	}
 }
 
 // TestMostNodesAreLost: two nodes of three are gone. The third goes on by the word of two custodians, and two new ones join it.
@@ -176,6 +187,7 @@ func TestAllIsLost(t *testing.T) {
 		})
 	}
 	c.rehearses(t)
+	move(t, filepath.Join(c.admin.dir, "monday.backup"), filepath.Join(c.dir, "monday.backup")) // it may be later than the scheduled one
 	saved("backup")
 	c.admin.ok(t, "key", "compromise", "stolen", "--reason", "a thief")
 	saved("restrictions")

@@ -228,7 +228,7 @@ func (u *upgrade) restore() {
 	n := u.spare("restored", "")
 	u.nodes, u.api, u.old, u.new = []*node{n}, n.api, u.old.at(n), u.new.at(n)
 	const restore = "restore before.backup --config restored.yaml "
-	asked := u.new.exits(0, "fingerprint", restore+"--reason test --complete --out restore.request")
+	asked := u.new.exits(0, "fingerprint", restore+"--reason test --complete --lose-later-keys --out restore.request")
 	for name, cli := range map[string]shell{"alice": u.old, "bob": u.new} {
 		cli.exits(0, "", fmt.Sprintf(
 			"custodian answer restore.request --identity dev-secrets/%s.custodian --out %[1]s.answer --complete --give-up n1,n2,n3", name,

@@ -163,7 +163,7 @@ func TestLogsOutliveTheirToken(t *testing.T) {
 		}
 		r, err = recovery.Open(cfg, saved, []string{disk}, nil, new(logkey.Secret).Key(), secret.Key())
 		w.must(err)
-		q, err = r.Request("a drill", false, true, filepath.Join(t.TempDir(), "request"))
+		q, err = r.Request(w.ctx(), "a drill", false, true, filepath.Join(t.TempDir(), "request"))
 		w.must(err)
 		done, err = r.Rehearse(w.ctx(), w.answerFiles(q))
 		if w.must(errors.Join(err, r.Close())); done.Restrictions != 1 {

@@ -254,10 +254,11 @@ func TestARestoreKnowsOfTheFloor(t *testing.T) {
 			var said strings.Builder
 			r, err := recovery.Open(w.spare(), older, []string{log}, narrate.To(&said), keys...)
 			w.must(err)
-			if _, err := r.Request("all burned", true, false, filepath.Join(t.TempDir(), "request")); !errors.Is(err, recovery.ErrGap) {
+			r.LoseLater = true // the logs show a later key
+			if _, err := r.Request(w.ctx(), "all burned", true, false, filepath.Join(t.TempDir(), "request")); !errors.Is(err, recovery.ErrGap) {
 				t.Errorf("%s is complete: %v", log, err)
 			}
-			_, err = r.Request("all burned", false, false, filepath.Join(t.TempDir(), "request"))
+			_, err = r.Request(w.ctx(), "all burned", false, false, filepath.Join(t.TempDir(), "request"))
 			if w.must(errors.Join(err, r.Close())); !strings.Contains(said.String(), recovery.ErrGap.Error()) {
 				t.Errorf("%s: it says %q", log, &said)
 			}

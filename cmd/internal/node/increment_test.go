@@ -62,7 +62,7 @@ func TestARestoreIncludesTheIncrement(t *testing.T) {
 		r, err := recovery.OpenWallets(w.spare(), saved, nil)
 		w.must(err)
 		defer func() { w.must(r.Close()) }()
-		asked, err := r.RequestWallets([]fsm.KeyName{"hot"}, "test", filepath.Join(t.TempDir(), "request"))
+		asked, err := r.RequestWallets(w.ctx(), []fsm.KeyName{"hot"}, "test", filepath.Join(t.TempDir(), "request"))
 		w.must(err)
 		wallets, err := r.RecoverWallets(asked.Wallets, nil, w.answerFiles(asked), filepath.Join(t.TempDir(), "keys.json"))
 		if err != nil || wallets[0].Address != state.Wallets().Of("hot").Account.Address {

@@ -43,13 +43,14 @@ func (w *world) spare() config.Config {
 	return cfg
 }
 
-// asked makes a request as the command does, and reads it back.
+// asked makes a request as the command does, and reads it back. It accepts the loss of later keys, whose outcome many tests examine.
 func (w *world) asked(cfg config.Config, saved string, logs []string, complete, rehearsal bool) epoch.Request {
 	w.t.Helper()
 	r, err := recovery.Open(cfg, saved, logs, nil)
 	w.must(err)
+	r.LoseLater = true
 	out := filepath.Join(w.t.TempDir(), "request")
-	_, err = r.Request("all burned", complete, rehearsal, out)
+	_, err = r.Request(w.ctx(), "all burned", complete, rehearsal, out)
 	w.must(errors.Join(err, r.Close()))
 	text, err := os.ReadFile(out)
 	w.must(err)
@@ -416,7 +417,7 @@ func TestARestoreAsksForEveryNode(t *testing.T) {
 		}
 		r, err := recovery.Open(cfg, saved, logs, nil)
 		w.must(err)
-		if _, err := r.Request("a drill", false, true, filepath.Join(t.TempDir(), "request")); err == nil || !strings.Contains(err.Error(), "another data directory") {
+		if _, err := r.Request(w.ctx(), "a drill", false, true, filepath.Join(t.TempDir(), "request")); err == nil || !strings.Contains(err.Error(), "another data directory") {
 			t.Errorf("a rehearsal over a request in earnest: %v", err)
 		}
 		r.Network = w.net.Host("n9")

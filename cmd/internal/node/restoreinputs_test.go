@@ -95,11 +95,16 @@ func TestARestoreReadsABackupDirectory(t *testing.T) {
 			}
 		}
 		w.must(os.Truncate(restrictions, 100))
-		for file, want := range map[string]string{newer: "has a later state", restrictions: "may have later revocations"} {
-			if _, err := recovery.Open(w.spare(), saved, []string{filepath.Dir(file)}, nil); err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("want %q: %v", want, err)
-			}
+		_, err = recovery.Open(w.spare(), saved, []string{filepath.Dir(restrictions)}, nil)
+		if err == nil || !strings.Contains(err.Error(), "may have later revocations") {
+			t.Errorf("a damaged file: %v", err)
 		}
+		r, err := recovery.Open(w.spare(), saved, []string{filepath.Dir(newer)}, nil)
+		w.must(err)
+		if _, err := r.Propose(w.ctx(), "a fire", false, false); err == nil || !strings.Contains(err.Error(), "has a later state") {
+			t.Errorf("a newer backup: %v", err)
+		}
+		w.must(r.Close())
 	})
 }
 

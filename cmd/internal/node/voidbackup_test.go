@@ -64,7 +64,7 @@ func (w *world) restoreWaiving(saved string, asks, finishes bool) (q epoch.Reque
 	w.must(err)
 	defer func() { w.must(r.Close()) }()
 	r.WaiveDigest = asks
-	q, err = r.Request("all burned", true, false, filepath.Join(w.t.TempDir(), "request"))
+	q, err = r.Request(w.ctx(), "all burned", true, false, filepath.Join(w.t.TempDir(), "request"))
 	w.must(err)
 	r.WaiveDigest = finishes
 	err = w.restore(r, w.answerFiles(q))

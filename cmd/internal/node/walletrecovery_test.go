@@ -45,7 +45,7 @@ func TestCustodiansRecoverWalletsFromABackup(t *testing.T) {
 		w.must(err)
 		defer func() { w.must(r.Close()) }()
 		names := []fsm.KeyName{"old", "new", "mistyped"}
-		request, err := r.RequestWallets(names, "test", filepath.Join(t.TempDir(), "request"))
+		request, err := r.RequestWallets(w.ctx(), names, "test", filepath.Join(t.TempDir(), "request"))
 		w.must(err)
 		answers := w.answerFiles(request)
 		if _, err := r.RecoverWallets(names[:2], nil, answers[:1], out); !errors.Is(err, epoch.ErrTooFew) {

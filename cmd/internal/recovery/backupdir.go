@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -19,6 +18,11 @@ func backupFiles(dir string) (files []string) {
 		return nil
 	}
 	entries, _ := os.ReadDir(dir) // openLater says what is wrong
+	return backupsAmong(dir, entries)
+}
+
+// backupsAmong returns the paths of the entries that have the name of a backup or of a companion.
+func backupsAmong(dir string, entries []os.DirEntry) (files []string) {
 	for _, e := range entries {
 		if filepath.Ext(autobackup.BackupOf(e.Name())) == ".backup" {
 			files = append(files, filepath.Join(dir, e.Name()))
@@ -27,31 +31,32 @@ func backupFiles(dir string) (files []string) {
 	return files
 }
 
-// addBackupDirectory adds what a node's backup directory knows beyond the restored state. That includes the archive, which
-// init and join put there.
+// addBackupDirectory adds the restrictions that a node's backup directory has beyond the restored state. That includes the archive,
+// which init and join put there. A later state in the directory is left to judgeLoss.
 func (r *Restoration) addBackupDirectory(dir string, logKeys []*datakey.Key) error {
-	for _, path := range backupFiles(dir) {
-		if err := r.addIfLater(path); err != nil {
+	r.backupDirs = append(r.backupDirs, dir)
+	laterBackups := map[string]bool{}
+	for _, path := range backupFiles(dir) { // sorted, so a file of restrictions follows its backup and its increment
+		f, err := backup.Open(path)
+		if err != nil {
+			return fmt.Errorf("%w. It may have later revocations: fetch another copy, or move it away", r.unusable(path, err))
+		}
+		m, sum := f.Manifest(), f.Sum()
+		_ = f.Close() // it was only read
+		isLater := m.Cluster == r.saved.Cluster && PositionOf(m).Compare(PositionOf(r.saved)) > 0
+		if !isLater || slices.ContainsFunc(r.later, func(l later) bool { return l.sum == sum }) {
+			continue
+		}
+		if evidenceOf(path, m).HasState {
+			laterBackups[autobackup.BackupOf(path)] = true
+			continue
+		}
+		switch err := r.addLog(path, nil); {
+		case err != nil && laterBackups[autobackup.BackupOf(path)]: // it is lost with its backup, if the operator accepts that
+			r.tell.of(RestrictionsSkipped{path})
+		case err != nil:
 			return err
 		}
 	}
 	return r.addArchive(nodeFolders(filepath.Join(dir, "archive")), logKeys)
-}
-
-func (r *Restoration) addIfLater(path string) error {
-	f, err := backup.Open(path)
-	if err != nil {
-		return fmt.Errorf("%w. It may have later revocations: fetch another copy, or move it away", r.unusable(path, err))
-	}
-	defer func() { _ = f.Close() }()
-	m := f.Manifest()
-	isLater := m.Cluster == r.saved.Cluster && cmp.Or(cmp.Compare(m.Epoch, r.saved.Epoch), cmp.Compare(m.Log.Size, r.saved.Log.Size)) > 0
-	switch {
-	case !isLater || slices.ContainsFunc(r.later, func(l later) bool { return l.sum == f.Sum() }):
-		return nil
-	case m.Since == 0 || m.IsIncrement():
-		return fmt.Errorf("%s has a later state than %s; to find the backup that reaches furthest, pass all nodes' backup directories to: "+
-			"conclave backup verify", path, r.path)
-	}
-	return r.addLog(path, nil)
 }

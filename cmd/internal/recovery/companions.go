@@ -20,6 +20,8 @@ type Companions struct {
 	State backup.Manifest
 	// Events is the size of the log up to which the files have the restrictions.
 	Events uint64
+	// NewestKeys is the companion that records the newest key material. It is zero if none records any.
+	NewestKeys Evidence
 }
 
 // Inspect makes every check of a backup and its companions that a restore makes before it asks the custodians.
@@ -37,6 +39,7 @@ func Inspect(path string, tell Progress) (c Companions, err error) {
 		return c, err
 	}
 	c = Companions{Increment: r.incrementPath, Keys: r.saved.Time, Revocations: r.saved.Time, State: r.saved, Events: r.saved.Log.Size}
+	c.NewestKeys = r.newestKeys()
 	for _, l := range r.later {
 		c.Events = max(c.Events, l.size)
 		if c.Restrictions = l.path; l.until.Time().After(c.Revocations) {

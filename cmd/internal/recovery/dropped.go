@@ -3,7 +3,6 @@ package recovery
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
@@ -46,14 +45,16 @@ func (d Dropped) disclose(reason string) (string, error) {
 	}
 	note := fmt.Sprintf("%s%d from entry %d on, of which %d may revoke or restrict", droppedMark, len(d), d[0].Index, restricting)
 	if room := fsm.MaxReason - len(note); len(reason) > room {
-		return "", fmt.Errorf("with --stop-before, --reason may have at most %d bytes; this one has %d", room, len(reason))
+		given := len(withoutNotes(reason))
+		return "", fmt.Errorf("with --stop-before, --reason may have at most %d bytes; this one has %d", given-(len(reason)-room), given)
 	}
 	return reason + note, nil
 }
 
 // HasReason reports whether an epoch was requested with the given --reason.
 func HasReason(begin fsm.BeginEpoch, reason string) bool {
-	return begin.Reason == reason || begin.Reason == epoch.AddWaiverPrefix(reason) || strings.HasPrefix(begin.Reason, reason+droppedMark)
+	given, reason := withoutNotes(begin.Reason), withoutNotes(reason)
+	return given == reason || given == epoch.AddWaiverPrefix(reason)
 }
 
 // replay applies an entry of the node's log, or lists it as dropped.

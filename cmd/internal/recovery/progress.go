@@ -34,6 +34,8 @@ type Extent struct {
 	Epoch  uint32
 	Events uint64
 	Until  time.Time
+	// BackupDir is the only folder with which the state is compared. It is empty if the node has none.
+	BackupDir string
 }
 
 // WitnessPromoted reports that the survivor is a witness, and will be an ordinary node in the new epoch.
@@ -93,6 +95,11 @@ type KeysMissing struct {
 
 // Outdated reports a file of restrictions that belongs to an earlier backup, and adds nothing to this one.
 type Outdated struct{ Path string }
+
+// RestrictionsSkipped reports a file of restrictions that belongs to a later backup, and cannot be replayed on this one.
+type RestrictionsSkipped struct{ Path string }
+
+func (RestrictionsSkipped) event() {}
 
 // OlderLog reports a log that ends before the backup, and is skipped.
 type OlderLog struct{ Path string }

@@ -39,7 +39,7 @@ func WithSurvivor(cfg config.Config, stopBefore uint64, do func(*Survivor) error
 	if err := datadir.OwnToken(t, m); err != nil {
 		return err
 	}
-	s.Token, s.StopBefore = t, stopBefore
+	s.Token, s.StopBefore, s.BackupDir = t, stopBefore, cfg.Backup.Directory
 	if err := s.Open(); err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (s *Survivor) AskCustodians(ctx context.Context, reason string, complete bo
 	return r, writeRequest(r, out, tell)
 }
 
-// Propose makes the request for the custodians, unless the other members' replies speak against it.
+// Propose makes the request for the custodians, unless the other members' replies or the node's backups speak against it.
 func (s *Survivor) Propose(ctx context.Context, reason string, complete bool, tell Progress) (epoch.Request, error) {
 	replies := s.Ask(ctx)
 	for _, reply := range replies {
@@ -71,13 +71,17 @@ func (s *Survivor) Propose(ctx context.Context, reason string, complete bool, te
 	if len(s.dropped) > 0 {
 		tell.of(s.dropped)
 	}
+	state := s.State()
+	tell.of(Extent{Epoch: state.Cluster().Epoch, Events: state.Tree().Size, Until: state.Time().Time(), BackupDir: s.BackupDir})
+	// A survivor that was down lacks keys that the backups have, and no running node can tell it so.
+	reason, err := s.judgeLoss(ctx, reason, tell)
+	if err != nil {
+		return epoch.Request{}, err
+	}
 	request, err := s.Request(reason, complete)
 	if err != nil {
 		return request, err
 	}
-	// A survivor that was down lacks keys that the backups have, and no running node can tell it so.
-	state := s.State()
-	tell.of(Extent{Epoch: state.Cluster().Epoch, Events: state.Tree().Size, Until: state.Time().Time()})
 	if self, _ := state.Node(s.Self); self.Witness {
 		tell.of(WitnessPromoted{})
 	}

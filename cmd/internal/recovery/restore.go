@@ -40,6 +40,8 @@ type Restoration struct {
 	SettingsFile string
 	// WaiveDigest makes a request that opens the backup without comparing its digest. Afterwards the request decides, not this field.
 	WaiveDigest bool
+	// LoseLater makes a request although the files at hand reach further than the backup. The request then names that loss.
+	LoseLater bool
 
 	cfg   config.Config
 	token token.Token
@@ -53,6 +55,7 @@ type Restoration struct {
 	increment *backup.File  // nil: none
 
 	incrementPath string
+	backupDirs    []string            // those among the later logs
 	inconsistent  *InconsistentShares // what combine has found
 }
 
@@ -208,11 +211,11 @@ func (r *Restoration) since() []fsm.Roster {
 }
 
 // Request writes what the custodians are to sign.
-func (r *Restoration) Request(reason string, complete, rehearsal bool, out string) (epoch.Request, error) {
+func (r *Restoration) Request(ctx context.Context, reason string, complete, rehearsal bool, out string) (epoch.Request, error) {
 	if err := RoomForRequest(r.cfg.DataDir, out); err != nil {
 		return epoch.Request{}, err
 	}
-	q, err := r.Propose(reason, complete, rehearsal)
+	q, err := r.Propose(ctx, reason, complete, rehearsal)
 	if err != nil {
 		return q, err
 	}
@@ -220,7 +223,7 @@ func (r *Restoration) Request(reason string, complete, rehearsal bool, out strin
 }
 
 // Propose is Request without the file.
-func (r *Restoration) Propose(reason string, complete, rehearsal bool) (epoch.Request, error) {
+func (r *Restoration) Propose(ctx context.Context, reason string, complete, rehearsal bool) (epoch.Request, error) {
 	if err := r.judgeGaps(complete); err != nil {
 		return epoch.Request{}, err
 	}
@@ -241,6 +244,11 @@ func (r *Restoration) Propose(reason string, complete, rehearsal bool) (epoch.Re
 	}
 	if r.WaiveDigest {
 		reason = epoch.AddWaiverPrefix(reason)
+	}
+	if !rehearsal {
+		if reason, err = r.judgeLoss(ctx, reason); err != nil {
+			return epoch.Request{}, err
+		}
 	}
 	q := epoch.Request{Chain: r.saved.Rosters, Until: fsm.TimeOf(r.saved.Time), Generation: r.saved.Master.Generation, Rehearsal: rehearsal, Since: r.since(), Begin: fsm.BeginEpoch{
 		Epoch: r.latest() + 1, Base: r.saved.Index, Size: r.saved.Log.Size, Root: r.saved.Log.Root, Complete: complete, Known: r.known(), Files: r.files(), Reason: reason, Newcomer: &n,

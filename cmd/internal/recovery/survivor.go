@@ -37,6 +37,10 @@ type Survivor struct {
 	Moved   map[cluster.NodeID]string // where members are found that have moved
 	// StopBefore is the index of the first log entry to drop, with all later ones; 0: none is dropped.
 	StopBefore uint64
+	// BackupDir is the node's backup directory, if it has one. Propose refuses if a file there reaches further than this node.
+	BackupDir string
+	// LoseLater makes Propose write that loss into the request instead, as StopBefore does.
+	LoseLater bool
 
 	rest    datadir.Keys // set by Open and begun
 	seed    members.Seed // the same

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -54,9 +55,9 @@ func OpenWallets(cfg config.Config, path string, tell Progress) (*Restoration, e
 }
 
 // RequestWallets writes a request that tells the custodians which wallets' keys are to be taken from the backup.
-func (r *Restoration) RequestWallets(names []fsm.KeyName, reason, out string) (epoch.Request, error) {
+func (r *Restoration) RequestWallets(ctx context.Context, names []fsm.KeyName, reason, out string) (epoch.Request, error) {
 	r.wallets = names
-	return r.Request(reason, false, true, out)
+	return r.Request(ctx, reason, false, true, out)
 }
 
 // RecoverWallets writes the private keys of the requested wallets to the new file out. The paths are those of

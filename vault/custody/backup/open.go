@@ -47,7 +47,26 @@ type File struct {
 
 // Open verifies a backup with nothing but the file; it reads all of it. Who trusts the custodians in its manifest must know their first roster: see Manifest.Rosters.
 // ErrBackup. The caller closes the file.
-func Open(path string) (*File, error) {
+func Open(path string) (*File, error) { return open(path, (*File).verify) }
+
+// Peek returns a file's manifest and its size in bytes, without reading its content. The node that the manifest names has signed
+// Manifest.Log, but only Open shows that the file is whole and unchanged. ErrBackup.
+func Peek(path string) (m Manifest, bytes int64, err error) {
+	f, err := open(path, func(f *File, r io.ReaderAt, size int64) error {
+		bytes = size
+		key, err := f.readManifest(r, size)
+		if err != nil {
+			return err
+		}
+		return f.readCheckpoint(key)
+	})
+	if err != nil {
+		return m, 0, err
+	}
+	return f.manifest, bytes, f.Close()
+}
+
+func open(path string, check func(f *File, r io.ReaderAt, size int64) error) (*File, error) {
 	file, err := wholefile.OpenStored(path)
 	if errors.Is(err, wholefile.ErrSpecial) {
 		return nil, fmt.Errorf("%s: %w: it is a pipe or a device, and a backup is read more than once: save it to a file", path, ErrBackup)
@@ -61,7 +80,7 @@ func Open(path string) (*File, error) {
 		err = fmt.Errorf("%w: it is a directory; to find the backup in it that reaches furthest: conclave backup verify DIR", ErrBackup)
 	}
 	if err == nil {
-		err = f.verify(file, info.Size())
+		err = check(f, file, info.Size())
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), file.Close())
@@ -79,26 +98,38 @@ func (f *File) Sum() [32]byte { return f.sum }
 func (f *File) Close() error { return f.file.Close() }
 
 func (f *File) verify(r io.ReaderAt, size int64) error {
-	if err := f.list(r, size); err != nil {
-		return err
-	}
-	text, err := f.read(manifestName, maxManifest)
+	key, err := f.readManifest(r, size)
 	if err != nil {
 		return err
-	}
-	if f.manifest, err = decodeManifest(text); err != nil {
-		return err
-	}
-	if want := f.manifest.members(); !slices.Equal(f.names, want) {
-		return fmt.Errorf("%w: its members are %.200q, not %q", ErrBackup, f.names, want)
-	}
-	key, err := f.manifest.key()
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrBackup, err)
 	}
 	if err := f.verifySums(key); err != nil {
 		return err
 	}
+	return f.readCheckpoint(key)
+}
+
+// readManifest returns the key that must have signed the file.
+func (f *File) readManifest(r io.ReaderAt, size int64) (key proof.Key, err error) {
+	if err := f.list(r, size); err != nil {
+		return key, err
+	}
+	text, err := f.read(manifestName, maxManifest)
+	if err != nil {
+		return key, err
+	}
+	if f.manifest, err = decodeManifest(text); err != nil {
+		return key, err
+	}
+	if want := f.manifest.members(); !slices.Equal(f.names, want) {
+		return key, fmt.Errorf("%w: its members are %.200q, not %q", ErrBackup, f.names, want)
+	}
+	if key, err = f.manifest.key(); err != nil {
+		return key, fmt.Errorf("%w: %w", ErrBackup, err)
+	}
+	return key, nil
+}
+
+func (f *File) readCheckpoint(key proof.Key) error {
 	head, _, err := proof.Open(f.manifest.Checkpoint, proof.Keys{key})
 	if err != nil || head.Cluster != f.manifest.Cluster {
 		return fmt.Errorf("%w: the checkpoint in its manifest was not signed by the node that wrote it: %w", ErrBackup, err)

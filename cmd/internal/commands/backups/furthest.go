@@ -56,8 +56,13 @@ func verifyFurthest(ctx context.Context, env *cli.Env, paths []string, who *cust
 		env.Say("%s: epoch %d, %d events, up to %s", file, c.State.Epoch, c.State.Log.Size, plain.Stamp(c.Keys))
 	}
 	if len(sets) > 0 {
-		if err := verify(ctx, env, choose(env.Say, sets), who); err != nil {
+		best := choose(env.Say, sets)
+		if err := verify(ctx, env, best, who); err != nil {
 			return err
+		}
+		if record := recordOfMissingKeys(sets); record != "" {
+			env.Say("%s shows keys that none of these backups has", record)
+			return errKeysMissing(best)
 		}
 	}
 	if failed := len(files) - len(sets); failed > 0 {
@@ -75,6 +80,17 @@ func choose(say func(string, ...any), sets []set) string { // any: as fmt takes 
 			"or repeat the restrictions by hand", other.Restrictions, other.path)
 	}
 	return best.path
+}
+
+// recordOfMissingKeys returns a companion file that records keys beyond the latest state of all sets, or "".
+func recordOfMissingKeys(sets []set) string {
+	latest := recovery.PositionOf(slices.MaxFunc(sets, byState).State)
+	for _, s := range sets {
+		if s.NewestKeys.Reaches.Compare(latest) > 0 {
+			return s.NewestKeys.Path
+		}
+	}
+	return ""
 }
 
 // backupsIn replaces each directory with the backups at any depth below it, and each companion file with its backup.

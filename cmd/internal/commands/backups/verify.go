@@ -33,7 +33,7 @@ func verifyCommand(env *cli.Env) *cobra.Command {
 which custodians can open the backup, and how many of them are needed.
 
 The files next to it that end in ".increment" and ".restrictions" are checked too, as a restore would check them. The command fails
-if one is damaged or belongs to another backup, and warns if they show that keys are missing. If FILE is -, the backup is read from
+if one is damaged or belongs to another backup, or if they show that keys are missing. If FILE is -, the backup is read from
 stdin and checked alone.
 
 To choose a backup for a restore, pass several files, or directories. The command checks them all, and shows the one that reaches
@@ -113,7 +113,15 @@ func verify(ctx context.Context, env *cli.Env, path string, who *custodian.Holde
 	case source != path:
 		env.Say("only this file was checked. To check a scheduled backup with its increment and restrictions, save them next to each other")
 	}
-	return v.print(env, m)
+	if err := v.print(env, m); err != nil || !v.KeysMissing {
+		return err
+	}
+	return errKeysMissing(base)
+}
+
+func errKeysMissing(path string) error {
+	return kind.New(kind.NotVerified, fmt.Sprintf("keys were made after %s and any increment next to it, so a restore would lose them", path),
+		map[string]string{kind.MetaTry: "fetch the newest increment or a newer backup; a running node writes one within a minute"})
 }
 
 // verifySaved checks a backup that was just saved. It has no companions, so any file with such a name is in a restore's way.

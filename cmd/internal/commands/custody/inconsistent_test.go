@@ -186,7 +186,7 @@ func TestOpeningABackupReportsAStrayShare(t *testing.T) {
 	}
 
 	r, answers := w.askedToOpen(&said, func(r *recovery.Restoration, out string) (epoch.Request, error) {
-		return r.Request("test", false, true, out)
+		return r.Request(t.Context(), "test", false, true, out)
 	})
 	if err := checked(r.Rehearse(within(t), answers[1:])).Err(); kind.ExitCode(err) != kind.ExitNotVerified {
 		t.Errorf("a rehearsal without carol: %v", err)
@@ -195,7 +195,7 @@ func TestOpeningABackupReportsAStrayShare(t *testing.T) {
 
 	wallets := []fsm.KeyName{"absent"}
 	r, answers = w.askedToOpen(&said, func(r *recovery.Restoration, out string) (epoch.Request, error) {
-		return r.RequestWallets(wallets, "test", out)
+		return r.RequestWallets(t.Context(), wallets, "test", out)
 	})
 	if _, err := r.RecoverWallets(wallets, nil, answers, filepath.Join(w.dir, "keys")); !strings.Contains(fmt.Sprint(err), "absent") {
 		t.Errorf("a wallet recovery did not get as far as the wallet: %v", err)
@@ -203,7 +203,7 @@ func TestOpeningABackupReportsAStrayShare(t *testing.T) {
 	warned("a wallet recovery")
 
 	r, answers = w.askedToOpen(&said, func(r *recovery.Restoration, out string) (epoch.Request, error) {
-		return r.Request("test", false, false, out)
+		return r.Request(t.Context(), "test", false, false, out)
 	})
 	if _, err := r.Restore(within(t), answers[:2]); kind.ExitCode(err) != kind.ExitNotVerified {
 		t.Errorf("a restore by carol and alice: %v", err)

@@ -14,7 +14,7 @@ import (
 // RecoverCommand is `conclave recover`.
 func RecoverCommand() *cobra.Command {
 	var file, reason, out string
-	var complete bool
+	var complete, loseLater bool
 	var stopBefore uint64
 	var answers []string
 	var guided guideFlags
@@ -38,15 +38,15 @@ Without --guide, it does one step and lists the next ones:
   conclave server --config n1.yaml
 
 The command first contacts the other nodes. It refuses if they are running, could still elect a leader, or have later entries.
-It cannot ask nodes that joined while this one was down, so compare all survivors' logs first. It then prints this node's epoch
-and number of events. Compare them with those that conclave backup verify prints: see conclave help quorum-lost.
+It cannot ask nodes that joined while this one was down, so compare all survivors' logs first. It also refuses if a file in
+backup.directory has a later state, or shows later keys. For backups that are elsewhere, see conclave help quorum-lost.
 
 Changes that never reached this node are lost, and may include revocations. Keys are therefore held until an administrator releases
 them (conclave key release), and the custodians must appoint that administrator (conclave ceremony appoint). Use --complete only if
 you know that no revocation was lost.
 
 If every node fails on the same log entry, --stop-before drops that entry and all later ones, and lists them. Give it at each step.
-See conclave help entry-panics.`,
+It implies --lose-later-keys. See conclave help entry-panics.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("stop-before") && stopBefore == 0 {
@@ -64,7 +64,7 @@ See conclave help entry-panics.`,
 				return err
 			}
 			if g != nil {
-				return g.Recover(cmd.Context(), cfg, stopBefore)
+				return g.Recover(cmd.Context(), cfg, stopBefore, loseLater)
 			}
 			if len(answers) == 0 && (reason == "" || out == "") {
 				return errNothingToDo
@@ -78,6 +78,7 @@ See conclave help entry-panics.`,
 					}
 					return err
 				}
+				s.LoseLater = loseLater
 				request, err := s.AskCustodians(cmd.Context(), reason, complete, out, narrate.To(stderr))
 				if err == nil {
 					narrate.Request(stderr, request, out, suggest.Args("recover"))
@@ -92,10 +93,13 @@ See conclave help entry-panics.`,
 	cmd.Flags().BoolVar(&complete, "complete", false, "declare that this node has missed no revocation, so that no keys are held")
 	listflag.LinesVar(cmd.Flags(), &answers, "answer", "`file` with a custodian's answer (repeatable)")
 	cmd.Flags().Uint64Var(&stopBefore, "stop-before", 0, "drop the log entry with this `index` and all later ones, and hold the keys")
+	cmd.Flags().BoolVar(&loseLater, "lose-later-keys", false, loseLaterUsage)
 	guided.register(cmd)
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
 }
+
+const loseLaterUsage = "go back although other files show later keys or changes, and tell the custodians that those are lost"
 
 // errNothingToDo is bad usage of recover and restore.
 var errNothingToDo = kind.New(kind.InvalidArgument,

@@ -20,7 +20,7 @@ import (
 func RestoreCommand(env *cli.Env) *cobra.Command {
 	var settings draftFlags
 	var reason, out string
-	var complete, rehearse, noIncrement, withSettings, waiveDigest bool
+	var complete, rehearse, noIncrement, withSettings, waiveDigest, loseLater bool
 	var answers, logs []string
 	var keys recovery.LogKeys
 	var guided guideFlags
@@ -52,6 +52,9 @@ ends before the backup is skipped.
 
 Keys and changes since a scheduled backup are in another companion file, ending in ".increment". It is read automatically too,
 and the cluster is then restored as it was when that file was written. A rehearsal reads neither file, unless you pass a copy with --log.
+
+The command makes no request if it finds a later state of the cluster, or a record of keys that the backup lacks. It looks in the
+backup's folder, in backup.directory and in the sources of --log. --lose-later-keys accepts that loss, and so does --no-increment.
 
 The restrictions in these sources are replayed. If one cannot be replayed, the keys that it affects are held. By default, all other
 keys are also held until an administrator releases them. To avoid that, use --complete, but only if you know that the sources
@@ -112,7 +115,7 @@ be wrong, so prefer another node's backup. The custodians are told before they a
 				if withSettings {
 					r.SettingsFile = settings.path()
 				}
-				r.WaiveDigest = waiveDigest
+				r.WaiveDigest, r.LoseLater = waiveDigest, loseLater || noIncrement
 				return r, nil
 			}
 			if g != nil {
@@ -137,7 +140,7 @@ be wrong, so prefer another node's backup. The custodians are told before they a
 					next = next.With("--log FILE …")
 				}
 				var request epoch.Request
-				if request, err = r.Request(reason, complete, rehearse, out); err == nil {
+				if request, err = r.Request(cmd.Context(), reason, complete, rehearse, out); err == nil {
 					narrate.Request(stderr, request, out, next)
 				}
 			case rehearse:
@@ -164,6 +167,7 @@ be wrong, so prefer another node's backup. The custodians are told before they a
 		"declare that the backup and --log contain every revocation; hold only keys whose restrictions cannot be replayed")
 	cmd.Flags().BoolVar(&rehearse, "rehearse", false, "only check that every key in the backup can be unwrapped, without restoring")
 	cmd.Flags().BoolVar(&noIncrement, "no-increment", false, "restore the backup as it was saved, without the keys made after it")
+	cmd.Flags().BoolVar(&loseLater, "lose-later-keys", false, loseLaterUsage)
 	cmd.Flags().BoolVar(&waiveDigest, "waive-digest", false, "accept a backup whose records do not have the digest in its manifest")
 	listflag.LinesVar(cmd.Flags(), &logs, "log",
 		"`file` with the revocations made after the backup, an archive, a node's backup directory, "+

@@ -89,7 +89,7 @@ func (f recoverFlags) run(e *cli.Env, cmd *cobra.Command, file string, wallets [
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	if len(f.answers) == 0 {
-		request, err := r.RequestWallets(names, f.reason, f.out)
+		request, err := r.RequestWallets(cmd.Context(), names, f.reason, f.out)
 		if err == nil {
 			narrate.Request(cmd.ErrOrStderr(), request, f.out, suggest.Args("wallet recover BACKUP NAME… --out FILE"))
 		}

@@ -23,9 +23,10 @@ import (
 
 // Recover guides a recovery from the disk of a surviving node. The node stays locked while the custodians answer, so that its server
 // cannot change the state that they sign for.
-func (g *Guide) Recover(ctx context.Context, cfg config.Config, stopBefore uint64) error {
+func (g *Guide) Recover(ctx context.Context, cfg config.Config, stopBefore uint64, loseLater bool) error {
 	return g.run(ctx, cfg, func(log io.Writer) error {
 		return recovery.WithSurvivor(cfg, stopBefore, func(s *recovery.Survivor) error {
+			s.LoseLater = loseLater
 			begun := s.State().Cluster().Begun
 			done := g.request != nil && begun != nil && g.asked(fsm.EpochMessage(*begun))
 			if done && g.request.Timely(time.Now()) == nil { // the last run was killed before it had tidied up
@@ -61,7 +62,8 @@ func (g *Guide) Restore(ctx context.Context, cfg config.Config, open func(recove
 		}
 		defer func() { err = errors.Join(err, r.Close()) }()
 		if !g.pending() {
-			if err := g.ask(func() (epoch.Request, error) { return r.Propose(g.options.Reason, g.options.Complete, false) }); err != nil {
+			err := g.ask(func() (epoch.Request, error) { return r.Propose(ctx, g.options.Reason, g.options.Complete, false) })
+			if err != nil {
 				return err
 			}
 		}

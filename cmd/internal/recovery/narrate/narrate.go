@@ -33,9 +33,18 @@ func To(w io.Writer) recovery.Progress {
 			}
 		case recovery.Extent:
 			say(w, "this node: epoch %d, %d events, up to %s", e.Epoch, e.Events, plain.Stamp(e.Until))
-			say(w, "Before you send the request, compare that with all nodes' backups: conclave backup verify DIR\n"+
-				"If a backup has a later epoch, or more events in this epoch, a recovery here loses those changes, including keys. "+
-				"In that case stop here, keep this node's data directory, and restore that backup: conclave help quorum-lost")
+			if e.BackupDir == "" {
+				say(w, "It has no backup.directory, so compare it with the backups yourself: conclave help quorum-lost")
+			} else {
+				say(w, "It is compared with the backups in %s. Compare it with any others yourself: conclave help quorum-lost", e.BackupDir)
+			}
+		case recovery.NotCompared:
+			say(w, "warning: %s was not compared, and may have later keys: %s", quote.Line(e.Path), quote.Line(e.Err.Error()))
+		case recovery.LossAccepted:
+			say(w, "warning: %s reaches further (%s). The request tells the custodians that later keys and changes are lost",
+				quote.Line(e.Path), e.Reaches)
+		case recovery.RestrictionsSkipped:
+			say(w, "warning: %s belongs to a later backup, so its revocations cannot be replayed on this one", quote.Line(e.Path))
 		case recovery.WitnessPromoted:
 			say(w, "warning: this node is a witness, and the recovery makes it an ordinary node, so this machine will get the master key. "+
 				"If another survivor has as many events, recover there instead")
