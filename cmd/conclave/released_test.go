@@ -218,7 +218,8 @@ cluster: {bind: %q}
 hsm: {pin: {file: n1.pin}, soft: {argon2: {passes: 1, memory_kib: 8192, threads: 1}}}
 `, dataDir, r.Addrs[0], r.Addrs[1]), 0o600))
 	s.addr, s.env = r.Addrs[0], append(s.env, "CONCLAVE_ADDR="+r.Addrs[0])
-	_, stderr, code := s.try("custodian from-paper --batch --name bob --out custodians/bob.identity", s.read("custodians/bob.paper"))
+	_, stderr, code := s.try("custodian from-paper --batch --name bob --out custodians/bob.identity --no-passphrase",
+		s.read("custodians/bob.paper"))
 	if code != 0 {
 		s.t.Fatalf("reading the share on paper: %s", stderr)
 	}

@@ -145,7 +145,7 @@ func (s *newSite) holdCeremony() {
 	}
 	s.desk.ends(0, "The cluster is unsealed")
 	s.everyNodeShows("unsealed; verification words: " + words)
-	s.invited("bob").runs(append(manualtest.Split(join, "alice", "bob"), append(declares("eve"), "--batch")...)...).
+	s.invited("bob").runs(append(manualtest.Split(join, "alice", "bob"), append(declares("eve"), "--batch", "--no-passphrase")...)...).
 		ends(1, "another card under your name")
 }
 

@@ -150,7 +150,7 @@ func (l life) changesCustodians() {
 	l.admin.dir = l.TempDir()
 	comes := func(name, file, as string) {
 		l.admin.ok(l, next("ceremony invite")...)
-		l.admin.ok(l, append(next("custodian accept"), declares(name)...)...)
+		l.admin.ok(l, append(append(next("custodian accept"), "--no-passphrase"), declares(name)...)...)
 		move(l.T, filepath.Join(l.admin.dir, file), l.custodian(as))
 	}
 	comes("dave", "dave.identity", "dave")

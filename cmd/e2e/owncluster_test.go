@@ -252,8 +252,12 @@ func (c *ownCluster) genesis(t *testing.T) {
 	desk.dir = t.TempDir()
 	desk.ok(t, manualtest.Says(t, "first-cluster.md#manual-setup", "ceremony invite")...)
 	for _, name := range custodians {
+		passphrase := c.as(name)[2:]
+		if len(passphrase) == 0 && desk.program == "" { // a released program lacks the flag
+			passphrase = []string{"--no-passphrase"}
+		}
 		desk.ok(t, slices.Concat(manualtest.Says(t, "first-cluster.md#manual-setup", "custodian accept", "alice", name), declares(name),
-			c.as(name)[2:])...)
+			passphrase)...)
 		move(t, filepath.Join(desk.dir, name+".identity"), c.custodian(name))
 		mode(t, c.custodian(name), 0o600)
 	}

@@ -88,7 +88,7 @@ func worksWhileSealed(t *testing.T, c *ownCluster) {
 func wrongShares(t *testing.T, c *ownCluster) {
 	t.Helper()
 	stranger := filepath.Join(c.secrets, "mallory.custodian")
-	c.admin.ok(t, "custodian", "new", "--name", "mallory", "--out", stranger)
+	c.admin.ok(t, "custodian", "new", "--name", "mallory", "--out", stranger, "--no-passphrase")
 	o := c.admin.run(t, "unseal", "--identity", stranger)
 	if o.code == 0 || !strings.Contains(o.errors, "mallory") {
 		t.Errorf("a stranger's identity: %s: %s%s", o, o.out, o.errors)

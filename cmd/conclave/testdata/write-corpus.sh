@@ -31,7 +31,7 @@ until_ok conclave class list
 
 # Custodians. The file of carol has a passphrase.
 echo 'the passphrase of a test' >passphrase
-for name in alice bob carol; do conclave custodian new --batch --name $name --out $name.identity; done
+for name in alice bob carol; do conclave custodian new --batch --name $name --out $name.identity --no-passphrase; done
 cp alice.identity corpus/custodians/without-share.identity
 all=(--batch --identity alice.identity --identity bob.identity --identity carol.identity)
 words=$(conclave ceremony generate --batch --threshold 2 --custodian={alice,bob,carol}.identity.pub 2>&1 | grep -E '^( +[a-z]+){8}$' | xargs)

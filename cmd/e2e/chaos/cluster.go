@@ -220,7 +220,7 @@ func (c *cluster) identity(name string) string { return filepath.Join(c.secrets,
 func (c *cluster) genesis(ctx context.Context) error {
 	open := []string{"ceremony", "generate", "--threshold", fmt.Sprint(threshold)}
 	for _, name := range custodians {
-		if _, err := c.run(ctx, nil, "custodian", "new", "--name", name, "--out", c.identity(name)); err != nil {
+		if _, err := c.run(ctx, nil, "custodian", "new", "--name", name, "--out", c.identity(name), "--no-passphrase"); err != nil {
 			return err
 		}
 		open = append(open, "--custodian", c.identity(name)+".pub")

@@ -173,7 +173,7 @@ func (c *cluster) join(ctx context.Context, first, end int) error {
 func (c *cluster) unseal(ctx context.Context) error {
 	custodians, genesis := []string{"alice", "bob", "carol"}, "ceremony generate --threshold 2 --field roster_sha256"
 	for _, name := range custodians {
-		if _, err := c.run(ctx, "custodian new --name "+name+" --out "+name); err != nil {
+		if _, err := c.run(ctx, "custodian new --no-passphrase --name "+name+" --out "+name); err != nil {
 			return err
 		}
 		genesis += " --custodian " + name + ".pub"

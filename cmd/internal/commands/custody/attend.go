@@ -57,7 +57,7 @@ func attendCommand(env Env) *cobra.Command {
 	cmd.Flags().StringVar(&a.dir, "out", ".", "`folder` for your identity file")
 	registerWords(cmd, &a.words)
 	a.declared.register(cmd)
-	a.phrase.register(cmd)
+	a.phrase.registerNew(cmd)
 	confirmPersistentFlag(cmd, &a.confirmPersistent)
 	return cmd
 }

@@ -122,7 +122,7 @@ func isUsage(err error) bool { return status.Code(err) == codes.InvalidArgument 
 func TestCustodianNewAndShow(t *testing.T) {
 	e := &terminal{t: t}
 	path := filepath.Join(t.TempDir(), "alice.id")
-	made := e.must("custodian", "new", "--name", "alice", "--out", path)
+	made := e.must("custodian", "new", "--name", "alice", "--out", path, "--no-passphrase")
 	if made["name"] != "alice" || made["encrypted"] != false || !strings.Contains(e.stderr.String(), "not encrypted") {
 		t.Errorf("%v, %q", made, e.stderr.String())
 	}
@@ -212,7 +212,7 @@ func TestAPassphraseIsChanged(t *testing.T) {
 	writeFile(t, weak, "alice\n", 0o600)
 	writeFile(t, first, "correct horse battery staple\n", 0o600)
 	writeFile(t, second, "\ufeffvelvet orbit candle mustard\r\n\r\n", 0o600)
-	made := e.must("custodian", "new", "--name", "alice", "--out", path)
+	made := e.must("custodian", "new", "--name", "alice", "--out", path, "--no-passphrase")
 	for _, refused := range [][]string{{path}, {path, "--new-passphrase-file", weak}} {
 		if err := e.run(append([]string{"custodian", "passphrase"}, refused...)...); !isUsage(err) {
 			t.Errorf("%q: %v", refused, err)
@@ -300,7 +300,7 @@ func TestCeremoniesByCommand(t *testing.T) {
 	var cards, identities []string
 	for _, name := range []string{"alice", "bob"} {
 		path := filepath.Join(dir, name)
-		e.must("custodian", "new", "--name", name, "--out", path)
+		e.must("custodian", "new", "--name", name, "--out", path, "--no-passphrase")
 		cards = append(cards, "--custodian", path+".pub")
 		identities = append(identities, "--identity", path)
 	}
@@ -406,7 +406,7 @@ func descriptor(t *testing.T, f *os.File) string {
 func TestTheCardIsNoIdentity(t *testing.T) {
 	e := &terminal{t: t}
 	path := filepath.Join(t.TempDir(), "alice.id")
-	e.must("custodian", "new", "--name", "alice", "--out", path)
+	e.must("custodian", "new", "--name", "alice", "--out", path, "--no-passphrase")
 	if _, err := custodian.OpenHolder(path+".pub", nil); !isUsage(err) || !strings.Contains(err.Error(), "is the public card of alice") {
 		t.Errorf("the card: %v", err)
 	}

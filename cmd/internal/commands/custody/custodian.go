@@ -112,7 +112,7 @@ func newCommand(env Env) *cobra.Command {
 	cmd.Flags().StringVar(&name, "name", "", "the custodian's name in the roster")
 	cmd.Flags().StringVar(&out, "out", "", "new `file` for the identity")
 	declared.register(cmd)
-	phrase.register(cmd)
+	phrase.registerNew(cmd)
 	return cmd
 }
 
@@ -137,6 +137,9 @@ func warn(w io.Writer, format string, args ...any) {
 
 // createIdentity writes a new identity file.
 func createIdentity(cmd *cobra.Command, env Env, id *custodian.Holder, path string, phrase *passphraseFlags) error {
+	if err := phrase.checkChoice(cmd); err != nil {
+		return err
+	}
 	harden.Holder(env.Stderr())
 	chosen, err := phrase.choose(cmd, env)
 	defer clear(chosen)

@@ -272,7 +272,7 @@ func acceptCommand(env Env) *cobra.Command {
 	cmd.Flags().StringVar(&dir, "out", ".", "`folder` for the two files")
 	cmd.Flags().StringVar(&existing, "identity", "", "existing identity `file` to update with the cluster's addresses")
 	declared.register(cmd)
-	phrase.register(cmd)
+	phrase.registerNew(cmd)
 	return cmd
 }
 

@@ -2,6 +2,7 @@ package custody
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -133,7 +134,7 @@ func fromPaperCommand(env Env) *cobra.Command {
 			if name == "" || out == "" {
 				return badUsage("--name (as written on the paper) and --out are needed")
 			}
-			if err := vacant(out); err != nil {
+			if err := cmp.Or(vacant(out), phrase.checkChoice(cmd)); err != nil {
 				return err
 			}
 			harden.Holder(env.Stderr())
@@ -158,6 +159,6 @@ func fromPaperCommand(env Env) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&name, "name", "", "the custodian's name, as written on the paper")
 	cmd.Flags().StringVar(&out, "out", "", "new `file` for the identity")
-	phrase.register(cmd)
+	phrase.registerNew(cmd)
 	return cmd
 }

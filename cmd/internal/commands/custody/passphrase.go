@@ -68,6 +68,7 @@ type passphraseFlags struct {
 	fd   int
 	cmd  *cobra.Command // whose context ends the waiting for the descriptor
 
+	none      bool // a new identity is to have no passphrase
 	legacy    bool // the file is read with textfile.LegacySecret
 	ambiguous bool // the file that was read has another passphrase if legacy is set
 }
@@ -79,6 +80,22 @@ func (f *passphraseFlags) register(cmd *cobra.Command) {
 	cmd.Flags().IntVar(&f.fd, "passphrase-fd", noDescriptor, "file `descriptor` from which the passphrase is read")
 	cmd.MarkFlagsMutuallyExclusive("passphrase-file", "passphrase-fd")
 	f.cmd = cmd
+}
+
+// registerNew is register for a command that creates an identity.
+func (f *passphraseFlags) registerNew(cmd *cobra.Command) {
+	f.register(cmd)
+	cmd.Flags().BoolVar(&f.none, "no-passphrase", false, "write the new identity unencrypted, so that anyone who reads the file has your share")
+	cmd.MarkFlagsMutuallyExclusive("passphrase-file", "passphrase-fd", "no-passphrase")
+}
+
+// checkChoice refuses to create an identity if nobody has chosen how to protect it, and nobody can be asked.
+func (f *passphraseFlags) checkChoice(cmd *cobra.Command) error {
+	if f.given() || f.none || interactive(cmd) {
+		return nil
+	}
+	return badUsage("a new identity needs a passphrase, and without a terminal, or with --batch, nobody can be asked for one: give " +
+		"--passphrase-file or --passphrase-fd. With --no-passphrase, anyone who reads the file has your share")
 }
 
 func (f *passphraseFlags) given() bool { return f.file != "" || f.fd != noDescriptor }
@@ -182,7 +199,7 @@ func (f *passphraseFlags) choose(cmd *cobra.Command, env Env) ([]byte, error) {
 		}
 		return phrase, cmp.Or(checkTypable(phrase), hardToGuess(phrase))
 	}
-	if !interactive(cmd) {
+	if f.none || !interactive(cmd) {
 		return nil, nil
 	}
 	for try := 1; ; try++ {

@@ -180,7 +180,8 @@ func (r *rehearsal) accept(ctx context.Context) error {
 		return fmt.Errorf("%w: %s", err, said)
 	}
 	r.say("The administrator has sent you the file you.invite. The custodians are to be you, Bob and Carol. Choose a passphrase for today only.")
-	err := r.task(ctx, "You made your identity", "", "custodian accept you.invite", "--person", "A Script", "--organisation", "Rehearsal Ltd", "--superior", "nobody")
+	err := r.task(ctx, "You made your identity", "", "custodian accept you.invite",
+		"--person", "A Script", "--organisation", "Rehearsal Ltd", "--superior", "nobody", "--no-passphrase")
 	if err != nil {
 		return err
 	}
