@@ -66,8 +66,20 @@ func (b *Backups) keeping(s record.Shortening) record.Shortening {
 // Save writes a backup of the leader's present state for a caller. Where no leader can be asked it is of this node's own state: a cluster that has lost its majority
 // needs a backup most.
 func (b *Backups) Save(ctx context.Context, c policy.Principal, w io.Writer) (backup.Manifest, error) {
+	return b.save(ctx, c, w, false)
+}
+
+// SaveCurrent is Save, but fails with control.ErrUnavailable before the first byte if no leader can be asked.
+func (b *Backups) SaveCurrent(ctx context.Context, c policy.Principal, w io.Writer) (backup.Manifest, error) {
+	return b.save(ctx, c, w, true)
+}
+
+func (b *Backups) save(ctx context.Context, c policy.Principal, w io.Writer, needsLeader bool) (backup.Manifest, error) {
 	policy.Note(ctx, fsm.SaveBackup)
 	s, alone, err := b.present(ctx)
+	if alone && needsLeader { // before the authorisation, because an old state may not know the caller
+		err = fmt.Errorf("%w: node %s reaches no leader, so its state may be old", control.ErrUnavailable, b.plane.Node)
+	}
 	if err == nil {
 		err = policy.Authorize(s, c, fsm.SaveBackup, fsm.Resource{})
 	}

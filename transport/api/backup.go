@@ -15,17 +15,23 @@ import (
 const backupPiece = 256 << 10
 
 // SaveBackup implements vaultpb.ClusterServer.
-func (s clusterServer) SaveBackup(_ *vaultpb.SaveBackupRequest, stream grpc.ServerStreamingServer[vaultpb.SaveBackupReply]) error {
+func (s clusterServer) SaveBackup(r *vaultpb.SaveBackupRequest, stream grpc.ServerStreamingServer[vaultpb.SaveBackupReply]) error {
+	save := s.vault.Backups.Save
+	if r.GetRequireLeader() {
+		save = s.vault.Backups.SaveCurrent
+	}
 	_, err := as(stream.Context(), func(c policy.Principal) (proto.Message, error) {
 		out := bufio.NewWriterSize(pieces{stream}, backupPiece)
-		saved, err := s.vault.Backups.Save(stream.Context(), c, out)
+		saved, err := save(stream.Context(), c, out)
 		if err == nil {
 			err = out.Flush()
 		}
 		if err != nil {
 			return nil, err
 		}
-		return nil, stream.Send(&vaultpb.SaveBackupReply{Index: saved.Index, NewWallets: s.vault.Wallets.NewIn(saved.Index)})
+		return nil, stream.Send(&vaultpb.SaveBackupReply{
+			Index: saved.Index, NewWallets: s.vault.Wallets.NewIn(saved.Index), WithoutLeader: saved.Alone,
+		})
 	})
 	return err
 }

@@ -16121,7 +16121,9 @@ func (x *ChangeNodeReply) GetIndex() uint64 {
 }
 
 type SaveBackupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A node that reaches no leader fails with UNAVAILABLE, instead of sending its own state. Set it while you have other nodes to ask.
+	RequireLeader bool `protobuf:"varint,1,opt,name=require_leader,json=requireLeader,proto3" json:"require_leader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -16156,12 +16158,20 @@ func (*SaveBackupRequest) Descriptor() ([]byte, []int) {
 	return file_transport_vaultpb_vault_proto_rawDescGZIP(), []int{182}
 }
 
+func (x *SaveBackupRequest) GetRequireLeader() bool {
+	if x != nil {
+		return x.RequireLeader
+	}
+	return false
+}
+
 // SaveBackupReply is one chunk of the backup file. The file is complete only if the last chunk has an index.
 type SaveBackupReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                              // log index of the whole backup
-	NewWallets    bool                   `protobuf:"varint,70,opt,name=new_wallets,json=newWallets,proto3" json:"new_wallets,omitempty"` // with index: it has wallets that are in no other backup, so call ConfirmWalletBackup once it is stored
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                                      // log index of the whole backup
+	NewWallets    bool                   `protobuf:"varint,70,opt,name=new_wallets,json=newWallets,proto3" json:"new_wallets,omitempty"`         // with index: it has wallets that are in no other backup, so call ConfirmWalletBackup once it is stored
+	WithoutLeader bool                   `protobuf:"varint,3,opt,name=without_leader,json=withoutLeader,proto3" json:"without_leader,omitempty"` // with index: the node reached no leader, so the backup may lack the latest keys and revocations
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -16213,6 +16223,13 @@ func (x *SaveBackupReply) GetIndex() uint64 {
 func (x *SaveBackupReply) GetNewWallets() bool {
 	if x != nil {
 		return x.NewWallets
+	}
+	return false
+}
+
+func (x *SaveBackupReply) GetWithoutLeader() bool {
+	if x != nil {
+		return x.WithoutLeader
 	}
 	return false
 }
@@ -34213,13 +34230,15 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05force\x18\b \x01(\bR\x05force\";\n" +
 	"\x0fChangeNodeReply\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\x13\n" +
-	"\x11SaveBackupRequest\"\\\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\":\n" +
+	"\x11SaveBackupRequest\x12%\n" +
+	"\x0erequire_leader\x18\x01 \x01(\bR\rrequireLeader\"\x83\x01\n" +
 	"\x0fSaveBackupReply\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1f\n" +
 	"\vnew_wallets\x18F \x01(\bR\n" +
-	"newWallets\"D\n" +
+	"newWallets\x12%\n" +
+	"\x0ewithout_leader\x18\x03 \x01(\bR\rwithoutLeader\"D\n" +
 	"\vSealRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x16\n" +

@@ -31,7 +31,7 @@ func atLevel(t *testing.T, level uint32) (c *transporttest.Cluster, run func(lin
 		var out strings.Builder
 		code := cli.Run(t.Context(), cli.Deps{
 			Stdin: strings.NewReader(""), Stdout: &out, Stderr: &out,
-			Getenv: func(name string) string { return env[name] }, Commands: commands.With(nil),
+			Getenv: func(name string) string { return env[name] }, Commands: commands.With(ceremonies),
 		}, strings.Fields(line))
 		if code != want || !strings.Contains(out.String(), says) {
 			t.Errorf("%s: exit code %d: %s", line, code, &out)

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,8 @@ func saveCommand(env *cli.Env) *cobra.Command {
 		Long: `Save a consistent snapshot of the cluster: keys, names, permissions, rosters and the lifecycle log. The backup does not
 block other requests. Any node can write it, even a sealed one.
 
+The command prefers a node that reaches the leader. If none does, it saves a node's own state, which may be old, and exits with 6.
+
 Opening FILE requires a threshold of custodians. The file is written atomically and then verified. An existing file is never
 overwritten. If FILE is -, the backup goes to stdout so that another program can store it. Check the stored copy with conclave
 backup verify.`,
@@ -45,13 +48,14 @@ backup verify.`,
 			if err := vacant(args[0]); err != nil {
 				return err
 			}
-			if _, err := save(cmd, env, args[0]); err != nil {
+			last, err := save(cmd, env, args[0])
+			if err != nil {
 				return err
 			}
 			if info, err := os.Stat(args[0]); err == nil && !info.Mode().IsRegular() {
-				return nil // a device or a pipe gives nothing back
+				return checkCurrent(last) // a device or a pipe gives nothing back
 			}
-			return verifySaved(env, args[0])
+			return cmp.Or(verifySaved(env, args[0]), checkCurrent(last))
 		},
 	}
 }
@@ -72,25 +76,33 @@ func saveToPipe(cmd *cobra.Command, env *cli.Env) error {
 		return kind.New(kind.InvalidArgument, "a backup cannot be written to a terminal", map[string]string{kind.MetaTry: "conclave " +
 			"backup save FILE   (or use - and pipe it to a program)"})
 	}
-	index, err := save(cmd, env, standardStream)
-	if err == nil {
-		fmt.Fprintf(env.Stderr(), "saved the cluster as of index %d\n", index)
+	last, err := save(cmd, env, standardStream)
+	if err != nil {
+		return err
 	}
-	return err
+	fmt.Fprintf(env.Stderr(), "saved the cluster as of index %d\n", last.GetIndex())
+	return checkCurrent(last)
 }
 
-func save(cmd *cobra.Command, env *cli.Env, path string) (uint64, error) {
+// checkCurrent fails for a backup that may be old, so that a job does not count it as the day's backup.
+func checkCurrent(last *vaultpb.SaveBackupReply) error {
+	if last.GetWithoutLeader() {
+		return client.ErrBackupWithoutLeader
+	}
+	return nil
+}
+
+func save(cmd *cobra.Command, env *cli.Env, path string) (*vaultpb.SaveBackupReply, error) {
 	c, err := env.Client()
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	defer c.Close()
 	return store(cmd, env, c, path)
 }
 
 // store writes a backup to a new file or to stdout. Only when that has succeeded does the cluster learn that its wallets are in one.
-func store(cmd *cobra.Command, env *cli.Env, c *client.Client, path string) (index uint64, err error) {
-	var last *vaultpb.SaveBackupReply
+func store(cmd *cobra.Command, env *cli.Env, c *client.Client, path string) (last *vaultpb.SaveBackupReply, err error) {
 	fetch := func(w io.Writer) (err error) {
 		last, err = c.FetchBackup(cmd.Context(), &counted{Writer: w, tell: progress(env.Stderr())})
 		return err
@@ -101,14 +113,14 @@ func store(cmd *cobra.Command, env *cli.Env, c *client.Client, path string) (ind
 		err = env.Create(path, fetch)
 	}
 	if err != nil || !last.GetNewWallets() {
-		return last.GetIndex(), err
+		return last, err
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), confirmTime)
 	defer cancel()
 	if _, err := c.ConfirmWalletBackup(ctx, &vaultpb.ConfirmWalletBackupRequest{BackupIndex: last.GetIndex()}); err != nil {
 		env.Say("warning: the backup is saved, but the cluster could not record that, so its new wallets go on warning: %v", err)
 	}
-	return last.GetIndex(), nil
+	return last, nil
 }
 
 // confirmTime bounds the wait for a cluster that may have no quorum.

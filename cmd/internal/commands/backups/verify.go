@@ -113,6 +113,10 @@ func verify(ctx context.Context, env *cli.Env, path string, who *custodian.Holde
 	case source != path:
 		env.Say("only this file was checked. To check a scheduled backup with its increment and restrictions, save them next to each other")
 	}
+	if v.Alone {
+		env.Say("warning: node %s reached no leader when it wrote this backup. Changes made on other nodes in the meantime are missing, "+
+			"including revocations. If possible, save another backup from a node that reaches the leader", v.Node)
+	}
 	if err := v.print(env, m); err != nil || !v.KeysMissing {
 		return err
 	}
@@ -226,10 +230,6 @@ func (v *view) print(env *cli.Env, m backup.Manifest) error {
 	say("whole and unchanged; it takes %d of these custodians to open it: %s", v.Needed, strings.Join(v.Custodians, ", "))
 	if err := m.Restorable(); err != nil {
 		say("warning: this program cannot restore it: %v", err)
-	}
-	if v.Alone {
-		say("warning: node %s reached no leader when it wrote this backup. Changes made on other nodes in the meantime are missing, "+
-			"including revocations. If possible, save another backup from a node that reaches the leader", v.Node)
 	}
 	return env.Print(*v)
 }
