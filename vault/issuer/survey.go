@@ -187,7 +187,7 @@ func (t trust) danger() string {
 			suggest.Command("conclave provider remove %s", t.Name))
 	}
 	return fmt.Sprintf("anyone who has the key can authenticate to this cluster through the rule %s, which does not check "+
-		"revocations (%s)", t.Name, suggest.Command("conclave client-cert distrust %s", t.Name))
+		"the revocations of CAs (%s)", t.Name, suggest.Command("conclave client-cert distrust %s", t.Name))
 }
 
 // maxNamed authorities stand in the warning of one rule; the others are counted.

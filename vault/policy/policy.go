@@ -331,7 +331,29 @@ func vouched(s *fsm.State, p Principal) error {
 		return fmt.Errorf("%w: it was denied at index %d; an administrator can accept it again with: %s", ErrRevoked, d.Index,
 			suggest.Command("conclave client-cert deny %s %s --undo", by, what))
 	}
+	if err := checkNotRevokedHere(s, p); err != nil {
+		return err
+	}
 	return Unstolen(s, p)
+}
+
+// checkNotRevokedHere refuses a certificate that a CA of this cluster has revoked. That CA must be in the client's chain, because any
+// other can record a revocation with the same serial number and key.
+func checkNotRevokedHere(s *fsm.State, p Principal) error {
+	serial := strings.TrimLeft(p.Serial, "0")
+	for _, ca := range s.Issuers().All() {
+		if ca.Revocations == 0 {
+			continue
+		}
+		c := s.Issuers().Issued(ca.Key, serial)
+		if c == nil || !c.Revoked() || c.Subject != p.Key {
+			continue
+		}
+		if v, _ := s.KeyRecord(ca.Key).Version(c.Version); p.Above.Has(fsm.Fingerprint(sha256.Sum256(v.PublicKey)).String()) {
+			return fmt.Errorf("%w: %s has revoked certificate %s (%s); get a new one", ErrRevoked, ca.Key, c.Serial, c.Cause)
+		}
+	}
+	return nil
 }
 
 var errStolen = fmt.Errorf("%w: the client's key is recorded as compromised here; get a credential for a new key", ErrRevoked)
