@@ -92,7 +92,7 @@ func intoADevice(t *testing.T, c *devCluster, device *member) {
 
 	withOpenssl(t, "req", "-x509", "-key", path("bank.key"), "-subj", "/CN=Old root", "-days", "900", "-out", path("root.pem"),
 		"-addext", "keyUsage=critical,keyCertSign,cRLSign")
-	admin.ok(t, "ca", "import", "device/root", "--plain-file", path("bank.key"), "--chain", path("root.pem"))
+	admin.ok(t, "ca", "import", "device/root", "--plain-file", path("bank.key"), "--chain", path("root.pem"), "--crl", "none")
 	inDevice("device/root")
 
 	rules := file(t, []byte("{period: 1h, chains: [{chain_id: 1, fees: {per_transaction: 1, per_period: 1}}]}"))

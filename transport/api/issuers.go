@@ -47,7 +47,8 @@ func (s issuersServer) SetIssuer(ctx context.Context, r *vaultpb.SetIssuerReques
 			return issuerReply(s.setRenewal(ctx, c, r))
 		}
 		set := fsm.SetIssuer{Key: fsm.KeyName(r.GetName()), URL: r.Url, PublishFor: duration(r.GetPublishBefore())}
-		return issuerReply(s.vault.Issuers.Install(ctx, c, fsm.RequestID(r.GetRequestId()), set, r.GetChain()))
+		timed := r.GetPublishBefore() != nil
+		return issuerReply(s.vault.Issuers.Install(ctx, c, fsm.RequestID(r.GetRequestId()), set, r.GetChain(), timed))
 	})
 }
 
@@ -192,7 +193,11 @@ func issuerReply(i issuer.Issuer, err error) (*vaultpb.IssuerReply, error) {
 		pb.Certificates[n].Warning, pb.Certificates[n].Imported = byVersion[c.Version], v.Imported
 		pb.Certificates[n].IssuesFrom = stamp(i.Record.StartsIssuingAt(c.Version))
 	}
-	return &vaultpb.IssuerReply{Issuer: pb, Index: i.State.Applied()}, nil
+	return &vaultpb.IssuerReply{Issuer: pb, Index: i.State.Applied(), Unrevoked: each(i.Unrevoked(), unrevokedToPB)}, nil
+}
+
+func unrevokedToPB(c issuer.Unrevoked) *vaultpb.UnrevokedCertificate {
+	return &vaultpb.UnrevokedCertificate{Parent: string(c.Parent), Serial: c.Serial, Certificate: c.Certificate}
 }
 
 func listedIssuerToPB(i issuer.Issuer) *vaultpb.Issuer {

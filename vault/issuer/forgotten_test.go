@@ -45,8 +45,8 @@ func TestAnUnknownSerialFailsIfTheLogCoversTheIssuersLife(t *testing.T) {
 		ID: id, Name: "imported", Algorithm: string(hsm.ECDSAP256), Issues: fsm.IssuesX509,
 		Material: fsm.Material{Generation: 1, PublicKey: public, Blob: []byte(id), MAC: make([]byte, 32)},
 	}})
-	if got, err := revoke("imported"); err != nil || !strings.Contains(got.Warning, "before its import") {
-		t.Errorf("an imported CA: %q, %v", got.Warning, err)
+	if got, err := revoke("imported"); !errors.Is(err, guard.ErrNotFound) {
+		t.Errorf("an imported CA that has no CRL to put the number on: %q, %v", got.Warning, err)
 	}
 
 	p.archiveLog()

@@ -128,7 +128,8 @@ type Revocation struct {
 	Reason              string
 	// ImportedVersion, if not 0, issued the certificate with that serial number before it was imported. It then needs no record.
 	ImportedVersion fsm.Version
-	// IgnoreExpired answers with a warning instead of an error if the certificate has expired, or may have: see Keeper.forgotten.
+	// IgnoreExpired answers with a warning instead of an error if the certificate has expired. It also finds ImportedVersion for a
+	// serial number without a record: see Keeper.forgotten.
 	IgnoreExpired bool
 }
 
@@ -214,12 +215,20 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 		}
 		return err
 	})
+	var assumed string
+	if errors.Is(err, errUnknownSerial) {
+		var expired string
+		if r.ImportedVersion, expired, err = k.forgotten(i, r.Serial, fsm.TimeOf(k.now(ctx))); r.ImportedVersion == 0 {
+			return Certificate{Index: i.State.Applied(), Warning: expired}, err
+		}
+		target, err = i.unrecorded(r.ImportedVersion, hexSerial(r.Serial))
+		err = cmp.Or(denied, err)
+		assumed = fmt.Sprintf("%s has no record of the serial number %s, and has revoked it as one that version %d issued before its import",
+			i.Key, target.Serial, r.ImportedVersion)
+	}
 	switch {
 	case errors.Is(err, errExpired):
 		return i.expired(target), nil
-	case errors.Is(err, errUnknownSerial):
-		warning, err := k.forgotten(i, r.Serial)
-		return Certificate{Index: i.State.Applied(), Warning: warning}, err
 	case err != nil:
 		return Certificate{}, err
 	}
@@ -272,6 +281,6 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 	}
 	authority, remaining := i.revokedAuthority(c, r, done.Issued, fsm.TimeOf(k.now(ctx)))
 	done.Authority = authority
-	done.Warning = sentence(done.Warning, i.revokedInVain(done.Issued), remaining)
+	done.Warning = sentence(assumed, done.Warning, i.revokedInVain(done.Issued), remaining)
 	return done, nil
 }

@@ -163,11 +163,14 @@ func (k *Keeper) List(ctx context.Context, c policy.Principal, after string, siz
 
 // Set says where an issuer is published (nil: that stays), and gives it a chain of certificates in PEM (empty: none).
 func (k *Keeper) Set(ctx context.Context, c policy.Principal, id fsm.RequestID, name fsm.KeyName, address *string, chain string) (Issuer, error) {
-	return k.Install(ctx, c, id, fsm.SetIssuer{Key: name, URL: address}, chain)
+	return k.Install(ctx, c, id, fsm.SetIssuer{Key: name, URL: address}, chain, true)
 }
 
-// Install is Set with the other fields of the command, such as a time of publication.
-func (k *Keeper) Install(ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.SetIssuer, chain string) (Issuer, error) {
+// Install is Set with the other fields of the command, such as a time of publication. timed says that the caller has chosen that time,
+// which may be zero.
+func (k *Keeper) Install(
+	ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.SetIssuer, chain string, timed bool,
+) (Issuer, error) {
 	name, address := cmd.Key, cmd.URL
 	_, err := k.find(ctx, c, fsm.ActionOf(cmd), name, "", func(i Issuer) (err error) {
 		if address != nil {
@@ -175,15 +178,31 @@ func (k *Keeper) Install(ctx context.Context, c policy.Principal, id fsm.Request
 				return err
 			}
 		}
-		if chain != "" {
-			cmd.Chain, err = i.readChain(chain)
+		if chain == "" {
+			return nil
 		}
-		return err
+		if cmd.Chain, err = i.readChain(chain); err != nil || timed {
+			return err
+		}
+		return i.checkImmediateSwitch(*cmd.Chain)
 	})
 	if err != nil {
 		return Issuer{}, err
 	}
 	return k.change(ctx, c, id, name, cmd)
+}
+
+// checkImmediateSwitch refuses a new root that would issue from templates before any relying party can trust it. Any other root signs
+// nothing until someone asks for a CA, and if the old version cannot issue, a wait would only prolong the outage.
+func (i Issuer) checkImmediateSwitch(next fsm.Chain) error {
+	present, _ := i.State.Issuers().Signing(i.Key)
+	_, again := i.Chain(next.Version)
+	takesOver := !again && next.Version > present.Version && present.Version != i.Record.Primary
+	if len(next.Certificates) > 1 || !takesOver || len(i.Templates) == 0 || i.Stopped() != "" {
+		return nil
+	}
+	return invalid("%s has templates, and no relying party trusts the root of version %d yet; set --publish-before (publish_before) "+
+		"to a period longer than its distribution takes, or to 0 to switch at once", i.Key, next.Version)
 }
 
 // checkAddress accepts an empty one, which is none.

@@ -80,3 +80,24 @@ func TestAPlanIsCheckedForItsCaller(t *testing.T) {
 	_, err = p.n2.Check(p.ctx, p.Admin, plan)
 	refusedWith(t, "below the last level", err, "allows 0 levels")
 }
+
+func TestOCSPDoesNotCallAStolenKeyGood(t *testing.T) {
+	p := newPKI(t)
+	_, ca := p.parsed(p.issue("dns:www.example.com"))
+	chain, _ := p.Node("n1").Control.State().Issuers().Signing("root")
+	root, err := x509.ParseCertificate(chain.Certificates[0])
+	p.must(nil, err)
+	query, err := ocsp.CreateRequest(ca, root, nil)
+	p.must(nil, err)
+	wantStatus := func(want int) {
+		t.Helper()
+		d, err := p.n1.Published(p.ctx, &p.Admin, "root", "-/ocsp", query)
+		p.must(nil, err)
+		if answer, err := ocsp.ParseResponseForCert(d.Body, ca, root); err != nil || answer.Status != want {
+			t.Errorf("%+v, %v; want status %d", answer, err, want)
+		}
+	}
+	wantStatus(ocsp.Good)
+	p.Propose(fsm.ChangeKey{Name: "ca", Action: fsm.ActionCompromise, Reason: "stolen"})
+	wantStatus(ocsp.Revoked)
+}

@@ -350,7 +350,7 @@ func (c *company) rotate(k *ownedKey) {
 	}
 	c.must(err)
 	if k.kind == "x509-ca" { // the new version issues once it has a certificate
-		c.do(fmt.Sprintf("ca create %s --subject CN=Root%d", k.name, c.record(k).Primary))
+		c.do(fmt.Sprintf("ca create %s --subject CN=Root%d --publish-before 0", k.name, c.record(k).Primary))
 		c.model.used(keyVersion{k.name, uint32(c.record(k).Primary)}, officerName)
 	}
 }

@@ -345,7 +345,9 @@ func (n *newIssuer) make(ctx context.Context, e *cli.Env, c *client.Client) erro
 		}
 		e.Say("have %s signed, then: %s", n.request, install)
 	default:
-		n.warnOfUntrustedRoot(e, had, primary)
+		if err := n.checkNewRoot(e, had, primary); err != nil {
+			return err
+		}
 		signed, err := c.IssueAuthority(ctx, &n.certificate)
 		if err != nil {
 			return err
@@ -437,7 +439,7 @@ func issuerURL(origin, name string) string {
 }
 
 func caInstall(e *cli.Env) *cobra.Command {
-	var file string
+	var file, crlFile string
 	var unlocker cli.Unlocker
 	set := &vaultpb.SetIssuerRequest{}
 	c := ofIssuer(e, "install NAME", "Install a CA certificate that an external CA has signed", func(
@@ -458,13 +460,25 @@ func caInstall(e *cli.Env) *cobra.Command {
 				return err
 			}
 		}
+		earlier, err := readEarlierCRL(cmd.Context(), e, c, args[0], chain, crlFile)
+		if err != nil {
+			return err
+		}
 		set.RequestId, set.Name, set.Chain = e.Flags.RequestID, args[0], string(chain)
 		reply, err := c.SetIssuer(cmd.Context(), set)
+		if err == nil {
+			if err = earlier.revokeAgain(cmd.Context(), e, c, args[0]); err != nil {
+				e.Say("the certificate is installed, but the CRL lacks earlier revocations; run the same command again")
+				return err
+			}
+		}
 		defer sayInstalled(e, set, reply.GetIssuer())
 		return e.Show(reply, err)
 	})
 	c.Flags().StringVar(&file, "chain", "",
 		"`file` with the chain up to the root: PEM with the CA's certificate first, PKCS #7, or a PKCS #12 trust store")
+	c.Flags().StringVar(&crlFile, "crl", "",
+		"`file` with the CA's latest CRL, or none; the first certificate of an imported key needs it")
 	unlocker.Flag(c)
 	publishFlag(c, &set.PublishBefore)
 	cli.Required(c, "chain")

@@ -21,15 +21,10 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/internal/textfile"
-	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
-	"github.com/conclave-vault/conclave/vault/certs/certpath"
 )
-
-// maxCRL leaves room for fsm.MaxIssuedToOne entries in PEM.
-const maxCRL = 4 << 20
 
 // existingCA is what ca import is asked.
 type existingCA struct {
@@ -57,12 +52,12 @@ func caImport(e *cli.Env) *cobra.Command {
 		"imported, because anyone with a copy of the key can issue certificates that the log does not record. Everything is checked " +
 		"before the key is stored. If the command stops, for example because it needs approval, run it again to continue."
 	c.Example = "  conclave ca import pki/old --plain-file old.p12 --crl old.crl\n" +
-		"  conclave ca import pki/plant --plain-file plant.key --chain plant-chain.pem\n" +
+		"  conclave ca import pki/plant --plain-file plant.key --chain plant-chain.pem --crl none\n" +
 		"  conclave ca import ssh/users --issues ssh --plain-file user_ca"
 	s := c.Flags()
 	s.StringVar(&ca.keyFile, "plain-file", "", "`file` with the CA's private key: PEM, DER, PKCS #12, JWK or OpenSSH; - is stdin")
 	s.StringVar(&ca.chainFile, "chain", "", "`file` with the CA's certificate and its chain up to the root, if --plain-file lacks any of them")
-	s.StringVar(&ca.crlFile, "crl", "", "`file` with the CA's latest CRL, whose certificates stay revoked")
+	s.StringVar(&ca.crlFile, "crl", "", "`file` with the CA's latest CRL, whose certificates stay revoked, or none; required for X.509")
 	s.StringVar(&ca.key.Issues, "issues", "x509", "what the CA issues: x509 or ssh")
 	s.StringVar(&ca.key.Class, "class", "", "class of the CA's key; a hardware-only class needs the custodians' approval (default: standard)")
 	s.StringVar(&ca.origin, "publish", "", "`address` at which verifiers reach conclave ca serve, or the nodes: http://pki.example.com")
@@ -81,7 +76,7 @@ func (ca *existingCA) read(e *cli.Env) error {
 	switch {
 	case issues != fsm.IssuesX509 && issues != fsm.IssuesSSH:
 		return cli.BadArgument("only a CA for x509 or ssh can be imported", "")
-	case issues == fsm.IssuesSSH && ca.chainFile+ca.crlFile != "":
+	case issues == fsm.IssuesSSH && (ca.chainFile != "" || (ca.crlFile != "" && ca.crlFile != noCRL)):
 		return cli.BadArgument("--chain and --crl are for X.509 only", "")
 	case ca.keyFile == cli.StandardStream && cli.IsTerminal(e.Deps.Stdin):
 		return cli.BadArgument("a terminal would show the key as it is typed", "name its file, or pipe it into this command")
@@ -113,7 +108,8 @@ func (ca *existingCA) read(e *cli.Env) error {
 	if err := ca.readChain(e, plain); err != nil {
 		return err
 	}
-	return ca.readCRL(e)
+	ca.revoked, err = readCRL(e, ca.crlFile, ca.chain[0])
+	return err
 }
 
 func algorithmOf(public crypto.PublicKey) string {
@@ -164,36 +160,6 @@ func isKey(one, other crypto.PublicKey) bool {
 	return comparable && key.Equal(other)
 }
 
-func (ca *existingCA) readCRL(e *cli.Env) error {
-	if ca.crlFile == "" {
-		return nil
-	}
-	der, err := e.ReadInput(ca.crlFile, maxCRL, "the CA's latest CRL")
-	if err != nil {
-		return err
-	}
-	list, err := textfile.RevocationList(der)
-	if err != nil {
-		return cli.BadArgument(ca.crlFile+": "+err.Error(), "")
-	}
-	if err := certpath.EverSignedBy(list.Raw, list.SignatureAlgorithm, ca.chain[0]); err != nil {
-		return cli.BadArgument(fmt.Sprintf("the CRL in %s is not signed by this CA: %v", ca.crlFile, err), "")
-	}
-	for _, extension := range list.Extensions {
-		if extension.Id.String() == "2.5.29.27" { // deltaCRLIndicator
-			return cli.BadArgument(ca.crlFile+" is a delta CRL, which lacks the earlier revocations", "the CA's complete CRL")
-		}
-	}
-	for _, entry := range list.RevokedCertificateEntries {
-		if entry.SerialNumber.Sign() <= 0 || entry.SerialNumber.BitLen() > 160 {
-			return cli.BadArgument(fmt.Sprintf("%s has the serial number %.60s, which RFC 5280 does not allow", ca.crlFile,
-				entry.SerialNumber.Text(16)), "")
-		}
-	}
-	ca.revoked = list.RevokedCertificateEntries
-	return nil
-}
-
 // bring publishes the CA last, so that no verifier gets a CRL without the earlier revocations.
 func (ca *existingCA) bring(ctx context.Context, e *cli.Env, c *client.Client) error {
 	name, chain, address := ca.key.GetName(), "", ""
@@ -212,7 +178,7 @@ func (ca *existingCA) bring(ctx context.Context, e *cli.Env, c *client.Client) e
 	}
 	reply, err := c.SetIssuer(ctx, &vaultpb.SetIssuerRequest{Name: name, Chain: chain})
 	if err == nil {
-		err = ca.revokeAgain(ctx, e, c)
+		err = earlierCRL{version: 1, revoked: ca.revoked}.revokeAgain(ctx, e, c, name)
 	}
 	if err == nil && address != "" {
 		reply, err = c.SetIssuer(ctx, &vaultpb.SetIssuerRequest{Name: name, Url: &address})
@@ -220,9 +186,6 @@ func (ca *existingCA) bring(ctx context.Context, e *cli.Env, c *client.Client) e
 	if err != nil {
 		sayUnfinished(e, name)
 		return err
-	}
-	if ca.crlFile == "" && chain != "" {
-		e.Say("warning: the CA's new CRLs lack its earlier revocations; if there are any, repeat the command with --crl")
 	}
 	e.Say("destroy the other copies of the key: what they sign is not recorded")
 	return e.Print(reply)
@@ -270,31 +233,6 @@ func (ca *existingCA) isEarlierImport(ctx context.Context, c *client.Client, k *
 	spki, _ := cli.PublicKeyOf([]byte(first.GetPem())) // one that cannot be read is another key
 	if public, _ := x509.ParsePKIXPublicKey(spki); who != "" || !isKey(ca.signer.Public(), public) {
 		return taken
-	}
-	return nil
-}
-
-// revokeAgain records the revocations of the CA's own CRL. A repeat skips those that are recorded.
-func (ca *existingCA) revokeAgain(ctx context.Context, e *cli.Env, c *client.Client) error {
-	causes := map[int]string{}
-	for _, cause := range fsm.Causes() {
-		causes[fsm.Cause(cause).Code()] = cause
-	}
-	for _, entry := range ca.revoked {
-		serial := entry.SerialNumber.Text(16)
-		if had, _ := c.GetIssued(ctx, &vaultpb.GetIssuedRequest{Name: ca.key.GetName(), Serial: serial}); had.GetIssued().GetCause() != "" {
-			continue
-		}
-		if causes[entry.ReasonCode] == "" { // such as certificateHold
-			e.Say("warning: %s has the reason code %d, and is revoked permanently with the cause unspecified", serial, entry.ReasonCode)
-		}
-		_, err := c.RevokeIssued(ctx, &vaultpb.RevokeIssuedRequest{
-			Name: ca.key.GetName(), Serial: serial, ImportedVersion: 1, Cause: causes[entry.ReasonCode],
-			Reason: "on the CA's CRL before its import, since " + plain.Stamp(entry.RevocationTime),
-		})
-		if err != nil {
-			return err
-		}
 	}
 	return nil
 }

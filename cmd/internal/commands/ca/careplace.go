@@ -95,32 +95,42 @@ func (n *newIssuer) dropEmptyTerms() {
 	}
 }
 
-// warnOfUntrustedRoot concerns only a root that issues from templates. Any other root signs nothing until someone asks for a CA.
-func (n *newIssuer) warnOfUntrustedRoot(e *cli.Env, had *vaultpb.Issuer, primary uint32) {
+// checkNewRoot refuses before anything is signed or approved what the node would refuse to install: see checkImmediateSwitch in
+// package issuer.
+func (n *newIssuer) checkNewRoot(e *cli.Env, had *vaultpb.Issuer, primary uint32) error {
 	name := n.key.GetName()
 	newRoot := n.certificate.GetName() == name && had.GetVersion() != primary
-	canIssue := len(had.GetTemplates()) > 0 && n.present != nil && had.GetStopped() == ""
+	canIssue := len(had.GetTemplates()) > 0 && had.GetVersion() != 0 && had.GetStopped() == ""
 	switch {
 	case !newRoot || !canIssue:
 	case n.publishBefore == nil:
-		e.Say("warning: %s has templates, and version %d will issue at once, under a root that no relying party trusts yet. "+
-			"Such a root needs --publish-before, with a period longer than its distribution takes. To go back until you have "+
-			"distributed it: %s; see: conclave help ca-root",
-			name, primary, suggest.Command("conclave key set-primary %s --version %d", name, had.GetVersion()))
-	default:
+		return cli.BadArgument(fmt.Sprintf("%s has templates, and no relying party trusts the root of version %d yet", name, primary),
+			"--publish-before 90d, or any period longer than its distribution takes; --publish-before 0 switches at once")
+	case n.publishBefore.AsDuration() > 0:
 		e.Say("distribute the new root before version %d issues, and move intermediates only after that switch: %s",
 			primary, suggest.Command("conclave ca chain %s --roots --out root.pem", name))
 	}
+	return nil
+}
+
+// periodOrZero is a cli.Period that tells 0 from an absent flag.
+type periodOrZero struct{ cli.Period }
+
+// Set implements pflag.Value.
+func (p periodOrZero) Set(text string) error {
+	d, err := cli.ParseSpan(text)
+	*p.Into = durationpb.New(d)
+	return err
 }
 
 func publishFlag(c *cobra.Command, into **durationpb.Duration) {
-	c.Flags().Var(cli.Period{Into: into}, "publish-before",
-		"publish the new key version's CRL for this long before it issues, such as 2d; the old version issues in the meantime")
+	c.Flags().Var(periodOrZero{cli.Period{Into: into}}, "publish-before",
+		"publish the new key version's CRL for this long before it issues, such as 2d, or 0 for at once; a root with templates needs it")
 }
 
 // checkPublishFirst comes before anything is signed. wait is nil without --publish-before.
 func checkPublishFirst(wait *durationpb.Duration) error {
-	if wait == nil {
+	if wait.AsDuration() == 0 {
 		return nil
 	}
 	if err := fsm.CheckPublicationPeriod(wait.AsDuration()); err != nil {
@@ -148,7 +158,7 @@ func sayInstalled(e *cli.Env, set *vaultpb.SetIssuerRequest, i *vaultpb.Issuer) 
 		return
 	}
 	switch next := waiting(i); {
-	case set.GetPublishBefore() == nil:
+	case set.GetPublishBefore().AsDuration() == 0:
 	case next == nil:
 		e.Say("version %d issues at once, because no other version could issue in the meantime", i.GetVersion())
 	case slices.ContainsFunc(i.GetWarnings(), func(w string) bool { return strings.Contains(w, "ca-logins") }):

@@ -1,0 +1,139 @@
+package ca
+
+import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"fmt"
+	"slices"
+
+	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/textfile"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/client"
+	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/certs/certpath"
+)
+
+const (
+	// maxCRL leaves room for fsm.MaxIssuedToOne entries in PEM.
+	maxCRL = 4 << 20
+	// noCRL is the value of --crl that states that the CA has revoked nothing.
+	noCRL = "none"
+)
+
+// earlierCRL is what a version of a CA's key revoked before its import.
+type earlierCRL struct {
+	version uint32
+	revoked []x509.RevocationListEntry
+}
+
+// readCRL reads the value of --crl for a CA's certificate.
+func readCRL(e *cli.Env, file string, ca *x509.Certificate) ([]x509.RevocationListEntry, error) {
+	switch file {
+	case "":
+		return nil, cli.BadArgument("an imported CA needs its latest CRL, or its new CRLs would readmit every certificate that it has revoked",
+			"--crl FILE; or --crl none, if it has revoked nothing")
+	case noCRL:
+		return nil, nil
+	}
+	der, err := e.ReadInput(file, maxCRL, "the CA's latest CRL")
+	if err != nil {
+		return nil, err
+	}
+	list, err := textfile.RevocationList(der)
+	if err != nil {
+		return nil, cli.BadArgument(file+": "+err.Error(), "")
+	}
+	if err := certpath.EverSignedBy(list.Raw, list.SignatureAlgorithm, ca); err != nil {
+		return nil, cli.BadArgument(fmt.Sprintf("the CRL in %s is not signed by this CA: %v", file, err), "")
+	}
+	for _, extension := range list.Extensions {
+		if extension.Id.String() == "2.5.29.27" { // deltaCRLIndicator
+			return nil, cli.BadArgument(file+" is a delta CRL, which lacks the earlier revocations", "the CA's complete CRL")
+		}
+	}
+	for _, entry := range list.RevokedCertificateEntries {
+		if entry.SerialNumber.Sign() <= 0 || entry.SerialNumber.BitLen() > 160 {
+			return nil, cli.BadArgument(fmt.Sprintf("%s has the serial number %.60s, which RFC 5280 does not allow", file,
+				entry.SerialNumber.Text(16)), "")
+		}
+	}
+	return list.RevokedCertificateEntries, nil
+}
+
+// readEarlierCRL is readCRL for ca install, which needs --crl only for the first certificate of an imported version.
+func readEarlierCRL(ctx context.Context, e *cli.Env, c *client.Client, name string, chain []byte, file string) (earlierCRL, error) {
+	all, err := textfile.Certificates(chain)
+	if err != nil {
+		return earlierCRL{}, cli.BadArgument("--chain: "+err.Error(), "")
+	}
+	version, err := importedVersion(ctx, c, name, all[0])
+	switch k := kind.Of(err); {
+	case file == "" && (k == kind.Denied || k == kind.NotFound): // the caller may have the right to install, but not to read
+		return earlierCRL{}, nil
+	case err != nil:
+		return earlierCRL{}, err
+	case version == 0 && file != "" && file != noCRL:
+		return earlierCRL{}, cli.BadArgument("the certificate is not for an imported version of "+name+", so --crl does not apply", "")
+	case version == 0:
+		return earlierCRL{}, nil
+	}
+	had, err := c.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: name})
+	certified := func(one *vaultpb.IssuerCertificate) bool { return one.GetVersion() == version }
+	if err != nil || (file == "" && slices.ContainsFunc(had.GetIssuer().GetCertificates(), certified)) {
+		return earlierCRL{}, err
+	}
+	revoked, err := readCRL(e, file, all[0])
+	return earlierCRL{version: version, revoked: revoked}, err
+}
+
+// importedVersion returns the imported version of a key that a certificate is for, or 0.
+func importedVersion(ctx context.Context, c *client.Client, name string, own *x509.Certificate) (uint32, error) {
+	reply, err := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: name})
+	if err != nil {
+		return 0, err
+	}
+	for _, v := range reply.GetKey().GetVersions() {
+		if v.GetOrigin() != "imported" || fsm.StateNamed(v.GetState()) >= fsm.StateDestroyScheduled {
+			continue
+		}
+		public, err := c.GetPublicKey(ctx, &vaultpb.GetPublicKeyRequest{Name: name, Version: v.GetVersion()})
+		if kind.Of(err) == kind.KeyState { // a stopped version must not block the certificate of its successor
+			continue
+		} else if err != nil {
+			return 0, err
+		}
+		if spki, err := cli.PublicKeyOf([]byte(public.GetPem())); err == nil && bytes.Equal(spki, own.RawSubjectPublicKeyInfo) {
+			return v.GetVersion(), nil
+		}
+	}
+	return 0, nil
+}
+
+// revokeAgain records the revocations of the CA's own CRL. A repeat skips those that are recorded.
+func (crl earlierCRL) revokeAgain(ctx context.Context, e *cli.Env, c *client.Client, name string) error {
+	causes := map[int]string{}
+	for _, cause := range fsm.Causes() {
+		causes[fsm.Cause(cause).Code()] = cause
+	}
+	for _, entry := range crl.revoked {
+		serial := entry.SerialNumber.Text(16)
+		if had, _ := c.GetIssued(ctx, &vaultpb.GetIssuedRequest{Name: name, Serial: serial}); had.GetIssued().GetCause() != "" {
+			continue
+		}
+		if causes[entry.ReasonCode] == "" { // such as certificateHold
+			e.Say("warning: %s has the reason code %d, and is revoked permanently with the cause unspecified", serial, entry.ReasonCode)
+		}
+		_, err := c.RevokeIssued(ctx, &vaultpb.RevokeIssuedRequest{
+			Name: name, Serial: serial, ImportedVersion: crl.version, Cause: causes[entry.ReasonCode],
+			Reason: "on the CA's CRL before its import, since " + plain.Stamp(entry.RevocationTime),
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
