@@ -54,7 +54,7 @@ func checkJWTs(t *testing.T, c *rig.Cluster, publish string) {
 		after := sign()
 		accepted(before)
 		accepted(after)
-		c.Run(t, "conclave key compromise "+name+" --version 1 --reason stolen --yes")
+		c.Run(t, "conclave key compromise "+name+" --version 1 --reason stolen --funds-moved --yes")
 		accepted(after)
 		if got := c.Refuses(t, verify+before); !strings.Contains(got, "no key for kid: "+name+":1") {
 			t.Errorf("%s: for a compromised version, PyJWT says %s", alg, got)

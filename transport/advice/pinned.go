@@ -42,7 +42,7 @@ func AddressRiskIn(k *vaultpb.Key, class *vaultpb.Class) string {
 	return addressRisk(k, rollsOver || k.GetRotateEvery().AsDuration() > 0, class.GetOriginatorPeriod().AsDuration() > 0)
 }
 
-// StrandsFunds warns before versions of a key stop signing permanently, if their addresses may hold funds. Otherwise it returns "".
+// StrandsFunds says why versions of a key must not stop signing permanently, if their addresses may hold funds. Otherwise it returns "".
 // Version 0 means the whole key.
 func StrandsFunds(k *vaultpb.Key, versions ...uint32) string {
 	atStake := slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool {
@@ -56,13 +56,17 @@ func StrandsFunds(k *vaultpb.Key, versions ...uint32) string {
 		"revoked or destroyed can never spend them, so move them first: conclave help key-with-funds"
 }
 
-// ChangeStrandsFunds is StrandsFunds for a change of a key's state. It also returns "" if the key cannot be read.
-func ChangeStrandsFunds(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKeyRequest) string {
-	if Lasting(req) == "" && req.GetAction() != vaultpb.KeyAction_KEY_ACTION_DESTROY {
+// EndsSigning reports whether the versions that a change applies to can never sign again.
+func EndsSigning(req *vaultpb.ChangeKeyRequest) bool {
+	return Lasting(req) != "" || req.GetAction() == vaultpb.KeyAction_KEY_ACTION_DESTROY
+}
+
+// ChangeStrandsFunds is StrandsFunds for a change of a key's state.
+func ChangeStrandsFunds(k *vaultpb.Key, req *vaultpb.ChangeKeyRequest) string {
+	if !EndsSigning(req) {
 		return ""
 	}
-	reply, _ := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: req.GetName()}) // the change itself says what is wrong
-	return StrandsFunds(reply.GetKey(), req.GetVersion())
+	return StrandsFunds(k, req.GetVersion())
 }
 
 func maySignAgain(v *vaultpb.KeyVersion) bool {

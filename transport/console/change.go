@@ -160,8 +160,9 @@ type changeView struct {
 	Version   uint32
 	Moves     []move
 	Warnings  []string
-	Halted    bool // no node could make a new version
-	Stops     bool // somebody would notice
+	Funds     string // why the change needs the statement that the funds have been moved
+	Halted    bool   // no node could make a new version
+	Stops     bool   // somebody would notice
 	Findings  []advice.Finding
 	Ask       string // the page with the findings, which the form of an urgent change does not wait for
 	RequestID string
@@ -276,8 +277,8 @@ func (v *visit) consequences(view *changeView, req *vaultpb.ChangeKeyRequest) (e
 	if err != nil {
 		return err
 	}
-	funds := advice.ChangeStrandsFunds(v.ctx(), v, req)
-	view.Warnings = slices.DeleteFunc([]string{advice.Lasting(req), funds, stops, revoking}, func(s string) bool { return s == "" })
+	view.Funds = advice.ChangeStrandsFunds(view.Key, req)
+	view.Warnings = slices.DeleteFunc([]string{advice.Lasting(req), stops, revoking}, func(s string) bool { return s == "" })
 	if view.action == rotate {
 		view.Halted, view.Warnings = v.halted(), afterRotation(view.Key)
 	}
@@ -319,6 +320,8 @@ func change(v *visit) error {
 		return v.showChange(kind.New(kind.InvalidArgument, "give a reason: anyone who reads the log later needs it", nil))
 	case c.Final && v.get("confirm") != k.GetName():
 		return v.showChange(kind.New(kind.InvalidArgument, "what you have typed is not the key's name. Nothing was done", nil))
+	case advice.ChangeStrandsFunds(k, req) != "" && v.get("funds") != "moved":
+		return v.showChange(kind.New(kind.KeyState, "move the funds first, and suspend the key until you can. Nothing was done", nil))
 	}
 	var reply *vaultpb.KeyReply
 	if c.action == rotate {

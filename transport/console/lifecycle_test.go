@@ -163,3 +163,23 @@ func TestAScheduleWarnsOfFunds(t *testing.T) {
 	v.get("setting?name=coin&set=rotation").says("may hold funds")
 	v.get("setting?name=coin&set=class&class=low").says("may hold funds")
 }
+
+func TestEndingAKeyWithFundsNeedsAStatement(t *testing.T) {
+	c := transporttest.Start(t, "n1")
+	admin := c.Client(nil)
+	must(admin.CreateKey(t.Context(), &vaultpb.CreateKeyRequest{Name: "coin", Algorithm: "ecdsa-secp256k1"}))
+	wantState := func(want string) {
+		t.Helper()
+		if got := must(admin.GetKey(t.Context(), &vaultpb.GetKeyRequest{Name: "coin"})).GetKey().GetState(); got != want {
+			t.Errorf("the key is %s, want %s", got, want)
+		}
+	}
+	v := loggedIn(t, c, c.AdminCertificate)
+	for _, change := range []string{"deactivate", "compromise"} {
+		v.get("change?name=coin&do="+change).says("may hold funds", "The funds have been moved")
+		v.send(http.MethodPost, "change", v.form("confirm", "coin", "reason", "old")).says("Nothing was done")
+		wantState("active")
+	}
+	v.send(http.MethodPost, "change", v.form("confirm", "coin", "reason", "stolen", "funds", "moved"))
+	wantState("compromised")
+}

@@ -18,9 +18,11 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// Findings are the steps that are left to a person.
+// Findings are the steps that follow the containment. All but the Revocations are left to a person.
 type Findings struct {
 	Steps []*vaultpb.IncidentStep
+	// Revocations are those of Steps that revoke a CA at its parents. The list is complete only once the compromise is recorded.
+	Revocations []Revocation
 	// Warnings are the cluster's about the key's CA, sorted.
 	Warnings []string
 	// Gaps say why the steps may be incomplete.

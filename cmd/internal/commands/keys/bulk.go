@@ -193,15 +193,12 @@ func bulkAction(e *cli.Env, action string) *cobra.Command {
 			case action == "rotate":
 				rotated.Warn(e)
 			case action == "retire":
-				retirement, err := todo.planRetirement(cmd.Context(), c, query, plan, classOf, held)
+				retirement, err := todo.planRetirement(cmd.Context(), c, query, plan, classOf, held, retiring)
 				if err != nil {
 					return err
 				}
 				retired = retirement.retired
 				retirement.warn(e, todo, dryRun)
-				for _, k := range todo.Keys {
-					warnOfFunds(e, advice.StrandsFunds(retiring[k.Name], k.Versions...))
-				}
 				if dryRun && !e.Structured() && retirement.long(e) {
 					summary = retirement.summary()
 				}

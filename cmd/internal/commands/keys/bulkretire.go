@@ -99,10 +99,11 @@ func retirementDetail(idle []*vaultpb.VersionDependants, outcome string, staying
 	return cmp.Or(strings.Join(staying, "; "), "it has no old version to retire")
 }
 
-// planRetirement chooses the versions. plan has one line for each key of the job, and held has each key's heldVersions.
+// planRetirement chooses the versions. plan has one line for each key of the job, held has each key's heldVersions, and
+// withAddresses has the keys that may hold funds.
 func (j job) planRetirement(
 	ctx context.Context, c *client.Client, filter *vaultpb.ListKeysRequest, plan []keyResult, classOf map[string]string,
-	held map[string][]string,
+	held map[string][]string, withAddresses map[string]*vaultpb.Key,
 ) (retirementPlan, error) {
 	p := retirementPlan{keys: len(j.Keys), outcomes: map[string]string{}, stays: map[*vaultpb.VersionDependants]stay{}}
 	listed, err := c.ListClasses(ctx, &vaultpb.ListClassesRequest{})
@@ -129,7 +130,7 @@ func (j job) planRetirement(
 			p.outcomes[k.Name] = "would be destroyed after " + plain.Duration(class.GetMinDestroyWait().AsDuration())
 		}
 		idle, staying := j.idle(old[k.Name], func(v *vaultpb.VersionDependants) stay {
-			s := j.stays(v, class, time.Now())
+			s := j.stays(v, withAddresses[k.Name], class, time.Now())
 			if s.detail != "" {
 				p.stays[v] = s
 			}
@@ -162,7 +163,7 @@ func (j job) retire(ctx context.Context, c *client.Client, chosen chosenKey, k *
 		class = reply.GetClass()
 	}
 	idle, staying := j.idle(answer.Items, func(v *vaultpb.VersionDependants) stay {
-		s := j.stays(v, class, time.Now())
+		s := j.stays(v, k, class, time.Now())
 		switch {
 		case s.detail != "" || slices.Contains(chosen.Versions, v.GetVersion()):
 			return s

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/keybatch"
+	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/fsm/warrant"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -90,6 +91,7 @@ type response struct {
 	reason   string
 	occurred *timestamppb.Timestamp
 	refuse   bool   // the signatures of the compromised versions
+	moved    bool   // the funds at the key's addresses
 	version  uint32 // whose uses are shown; 0: all
 	analyst  incident.Analyst
 	steps    []any
@@ -100,12 +102,14 @@ type response struct {
 func incidentCommand(e *cli.Env) *cobra.Command {
 	var back impact.Trial
 	var reason, occurred string
-	var refuse bool
+	var refuse, moved bool
 	var version uint32
 	c := keyArg(e, "incident", "Respond to a key compromise: review uses, suspend, record, rotate, rewrap", func(
 		cmd *cobra.Command, c *client.Client, name string,
 	) (err error) {
-		in := &response{env: e, client: c, analyst: incident.New(c, e.Look().Now), reason: reason, refuse: refuse, version: version}
+		in := &response{
+			env: e, client: c, analyst: incident.New(c, e.Look().Now), reason: reason, refuse: refuse, moved: moved, version: version,
+		}
 		if in.occurred, err = cli.ParseTime("occurred", occurred); err != nil {
 			return err
 		}
@@ -117,11 +121,14 @@ func incidentCommand(e *cli.Env) *cobra.Command {
 	c.Long = "Without --reason, this command changes nothing. It shows who used the key and where, who can use it, and the steps to " +
 		"take.\n\n" +
 		"With --reason, it performs the steps and asks before each one: it suspends the key, records every version as compromised, and " +
-		"creates a new version. If you only suspect a compromise, answer no after the first step. With -o json, the output is an incident " +
-		"record that you can keep. Each step is also in the lifecycle log. See conclave help stolen-key."
+		"creates a new version. It then revokes an intermediate CA at each parent in this cluster. If you only suspect a compromise, " +
+		"answer no after the first step. A key whose address may hold funds is only suspended, until you pass --funds-moved.\n\n" +
+		"With -o json, the output is an incident record that you can keep. Each step is also in the lifecycle log. " +
+		"See conclave help stolen-key."
 	c.Flags().StringVar(&reason, "reason", "", "perform the steps, and record this description of the incident in the log")
 	c.Flags().Var(cli.Instant{Into: &occurred}, "occurred", "estimated `time` of the compromise, in RFC 3339 (default: now)")
 	refuseSignaturesFlag(c, &refuse)
+	fundsMovedFlag(c, &moved)
 	back.SinceFlag(c)
 	versionFlag(e, c, &version, "show only the uses of this version; not with --reason, whose steps apply to every version")
 	c.MarkFlagsMutuallyExclusive("version", "reason")
@@ -150,24 +157,15 @@ func (in *response) run(ctx context.Context, name string, back impact.Trial) err
 	}
 	warnOfCRLs(ctx, in.env, in.client, 0, in.key)
 	record := in.survey(ctx, back)
-	revoke := &vaultpb.ChangeKeyRequest{Name: name, Action: vaultpb.KeyAction_KEY_ACTION_REVOKE, Reason: "key-compromise: " + in.reason, OccurredAt: in.occurred}
-	revoke.RefuseSignatures = in.refuse
-	warnOfCopies(in.env, in.key, revoke)
-	warnOfFunds(in.env, advice.StrandsFunds(in.key, 0))
-	err = in.step(ctx, incident.Record(in.key, in.refuse), advice.Lasting(revoke), in.change(ctx, revoke))
-	if rotate := incident.Rotate(in.key); err == nil && rotate != nil {
-		what := "A new version of " + name + " will become primary for everyone who can use the key: deny the attacker access first."
-		err = in.step(ctx, rotate, what, func() (*vaultpb.KeyReply, error) {
-			return in.client.RotateKey(ctx, &vaultpb.RotateKeyRequest{Name: name})
-		})
+	switch risk := advice.StrandsFunds(in.key, 0); {
+	case risk == "" || in.moved:
+		err = in.report(ctx)
+	case in.reason == "":
+		in.env.Say("warning: %s", risk)
+		err = in.report(ctx)
+	default:
+		err = in.stopForFunds(ctx, risk)
 	}
-	if err == nil && in.reason != "" { // also what an earlier run has ordered
-		err = in.await(ctx)
-	} else if err == nil && in.key.GetBarrier().GetState() == "pending" {
-		in.env.Say("warning: the latest change of %s is not yet in force on every node; %s shows when it is", name,
-			suggest.Command("conclave key show %s", name))
-	}
-	in.yours(ctx)
 	if record = record.With("steps", in.steps); len(in.twins.GetSamePrivateKey()) > 0 {
 		warnOfTwins(in.env, in.twins)
 		record = record.With("same_key", in.twins.GetSamePrivateKey())
@@ -182,11 +180,55 @@ func (in *response) run(ctx context.Context, name string, back impact.Trial) err
 	return errors.Join(err, in.env.ShowItems(cli.Object{{Name: "items", Value: record.Get("steps")}}, cli.Layout{Brief: columns, Wide: columns}))
 }
 
-// await waits until the steps are in force on every node, and notes that.
+// report records the compromise, rotates the key and revokes it at its parents. It then adds the steps that are left to a person.
+func (in *response) report(ctx context.Context) error {
+	name := in.key.GetName()
+	revoke := &vaultpb.ChangeKeyRequest{
+		Name: name, Action: vaultpb.KeyAction_KEY_ACTION_REVOKE, Reason: "key-compromise: " + in.reason, OccurredAt: in.occurred,
+		RefuseSignatures: in.refuse,
+	}
+	warnOfCopies(in.env, in.key, revoke)
+	err := in.step(ctx, incident.Record(in.key, in.refuse), advice.Lasting(revoke), in.change(ctx, revoke))
+	recorded := err == nil && in.reason != ""
+	if rotate := incident.Rotate(in.key); err == nil && rotate != nil {
+		what := "A new version of " + name + " will become primary for everyone who can use the key: deny the attacker access first."
+		err = in.step(ctx, rotate, what, func() (*vaultpb.KeyReply, error) {
+			return in.client.RotateKey(ctx, &vaultpb.RotateKeyRequest{Name: name})
+		})
+	}
+	var revocations []incident.Revocation
+	var unrevoked error
+	if recorded && in.key.GetIssues() == string(fsm.IssuesX509) { // also if the rotation has failed
+		revocations, unrevoked = in.revokeAtParents(ctx)
+	}
+	if err == nil && in.reason != "" { // also what an earlier run has ordered
+		if err = in.await(ctx); err != nil {
+			in.env.Say("the steps have been taken: %s shows when they are in force. Another run with --reason would record the "+
+				"new version as compromised too", suggest.Command("conclave key show %s", name))
+		}
+	} else if err == nil && in.key.GetBarrier().GetState() == "pending" {
+		in.env.Say("warning: the latest change of %s is not yet in force on every node; %s shows when it is", name,
+			suggest.Command("conclave key show %s", name))
+	}
+	in.yours(ctx, revocations)
+	return errors.Join(err, unrevoked) // the commands to run come last
+}
+
+// stopForFunds ends the response after the suspension, which can be undone to move the funds.
+func (in *response) stopForFunds(ctx context.Context, risk string) error {
+	pending := in.await(ctx)
+	in.note(incident.Record(in.key, in.refuse))
+	if rotate := incident.Rotate(in.key); rotate != nil {
+		in.note(rotate)
+	}
+	in.yours(ctx, nil)
+	why := "key " + in.key.GetName() + " is suspended, but the compromise is recorded only with --funds-moved: " + risk
+	return errors.Join(pending, kind.New(kind.KeyState, why, nil))
+}
+
+// await waits until the key's own steps are in force on every node, and notes that.
 func (in *response) await(ctx context.Context) error {
 	if err := keybatch.AwaitForce(ctx, in.client, in.key); err != nil {
-		in.env.Say("the steps have been taken: %s shows when they are in force. Another run with --reason would record the "+
-			"new version as compromised too", suggest.Command("conclave key show %s", in.key.GetName()))
 		return err
 	}
 	for _, step := range in.steps {
@@ -197,19 +239,27 @@ func (in *response) await(ctx context.Context) error {
 	return nil
 }
 
-// yours adds the steps that are left to a person, and says what could not be read.
-func (in *response) yours(ctx context.Context) {
+func (in *response) note(s *vaultpb.IncidentStep) {
+	in.steps = append(in.steps, cli.Object{}.With("step", s.GetStep()).With("state", s.GetState()).With("command", s.GetCommand()))
+}
+
+// yours adds the revocations that were tried and the steps that are left to a person, and says what could not be read.
+func (in *response) yours(ctx context.Context, tried []incident.Revocation) {
 	rest := in.analyst.FollowUp(ctx, in.key)
 	for _, gap := range rest.Gaps {
 		in.env.Say("warning: the steps may be incomplete, because %s could not be read: %s", gap.What, cli.OneLine(gap.Err.Error()))
 		in.unknown = append(in.unknown, cli.OneLine(gap.String()))
 	}
 	ca.WarnOf(in.env, rest.Warnings)
+	for _, r := range tried {
+		in.note(r.Step)
+	}
 	for _, s := range rest.Steps {
-		if in.refuse && s.GetStep() == "refuse" { // the step record does it
+		noted := slices.ContainsFunc(tried, func(r incident.Revocation) bool { return r.Step.GetCommand() == s.GetCommand() })
+		if noted || (in.refuse && s.GetStep() == "refuse") { // the step record does the latter
 			continue
 		}
-		in.steps = append(in.steps, cli.Object{{Name: "step", Value: s.GetStep()}, {Name: "state", Value: s.GetState()}, {Name: "command", Value: s.GetCommand()}})
+		in.note(s)
 	}
 }
 
@@ -231,9 +281,7 @@ func (in *response) change(ctx context.Context, req *vaultpb.ChangeKeyRequest) f
 
 // step does one thing if it is needed and there is a reason, and notes how it stands.
 func (in *response) step(ctx context.Context, s *vaultpb.IncidentStep, what string, do func() (*vaultpb.KeyReply, error)) error {
-	defer func() {
-		in.steps = append(in.steps, cli.Object{{Name: "step", Value: s.GetStep()}, {Name: "state", Value: s.GetState()}, {Name: "command", Value: s.GetCommand()}})
-	}()
+	defer in.note(s)
 	if s.GetState() == incident.NotNeeded || in.reason == "" {
 		return nil
 	}

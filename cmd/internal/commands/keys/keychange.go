@@ -62,6 +62,7 @@ func keyChanges(e *cli.Env) []*cobra.Command {
 func keyChange(e *cli.Env, ch change) *cobra.Command {
 	req := &vaultpb.ChangeKeyRequest{Action: ch.action}
 	var occurred string
+	var fundsMoved bool
 	var preview impact.Preview
 	c := keyArg(e, ch.use, ch.short, func(cmd *cobra.Command, c *client.Client, name string) (err error) {
 		if req.OccurredAt, err = cli.ParseTime("occurred", occurred); err != nil {
@@ -74,6 +75,11 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 		if ch.reason && req.Reason == "" {
 			return cli.BadArgument("--reason is empty; the log needs a reason for this change", "")
 		}
+		if !fundsMoved {
+			if err := checkFunds(cmd.Context(), c, req); err != nil {
+				return err
+			}
+		}
 		if what, err := advice.WhatStops(cmd.Context(), c, req); err != nil {
 			return err
 		} else {
@@ -84,7 +90,6 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 		if deactivates := advice.Lasting(req) != "" && !advice.Urgent(req); deactivates {
 			impact.WarnOfDeactivation(cmd.Context(), e, c, name, req.GetVersion(), time.Now())
 		}
-		warnOfFunds(e, advice.ChangeStrandsFunds(cmd.Context(), c, req))
 		retires := ch.restricts && !advice.Urgent(req)
 		if retires || preview.Dry {
 			impact.SayFindings(e, advice.StopsMariaDB(cmd.Context(), c, name, advice.KeyPatience)...)
@@ -146,6 +151,9 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 	if advice.Lasting(req) != "" {
 		e.AsksFirst(c)
 	}
+	if advice.EndsSigning(req) {
+		fundsMovedFlag(c, &fundsMoved)
+	}
 	switch ch.action {
 	case vaultpb.KeyAction_KEY_ACTION_SUSPEND: // what cloud services call it
 		c.Aliases = []string{"disable"}
@@ -198,13 +206,6 @@ func warnAfterwards(ctx context.Context, e *cli.Env, c *client.Client, q *vaultp
 func warnOfCopies(e *cli.Env, k *vaultpb.Key, req *vaultpb.ChangeKeyRequest) {
 	for _, warning := range advice.Copies(k, req.GetVersion(), req.GetAction()) {
 		e.Say("%s", warning)
-	}
-}
-
-// warnOfFunds writes to stderr, and not into a question, so that --yes and scripts do not skip the warning.
-func warnOfFunds(e *cli.Env, risk string) {
-	if risk != "" {
-		e.Say("warning: %s", risk)
 	}
 }
 

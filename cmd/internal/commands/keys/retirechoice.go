@@ -42,8 +42,8 @@ func (j job) unfinished(v *vaultpb.VersionDependants) string {
 	return advice.Unfinished(v, j.Destroy)
 }
 
-// stays decides on one old version of a key in the given class.
-func (j job) stays(v *vaultpb.VersionDependants, class *vaultpb.Class, now time.Time) stay {
+// stays decides on one old version of a key in the given class. k may be nil if the key cannot hold funds.
+func (j job) stays(v *vaultpb.VersionDependants, k *vaultpb.Key, class *vaultpb.Class, now time.Time) stay {
 	switch obstacles := j.obstacles(v); {
 	case v.GetFinish().GetKeptFor() != "":
 		return stay{
@@ -52,6 +52,9 @@ func (j job) stays(v *vaultpb.VersionDependants, class *vaultpb.Class, now time.
 		}
 	case slices.Contains(obstacles, string(dependence.Retiring)):
 		return waitingForFolder(v)
+	case advice.StrandsFunds(k, v.GetVersion()) != "":
+		const reason = "its address may hold funds; move them, and use conclave key deactivate with --version and --funds-moved"
+		return stay{reason: reason, detail: reason}
 	case j.Finished && !v.GetFinish().GetFinished():
 		s := stay{reason: "not finished", detail: advice.FinishText(v.GetFinish()), callers: advice.Unmoved(v)}
 		if at := v.GetFinish().GetAt(); at != nil {
