@@ -49,6 +49,8 @@ type Env struct {
 
 	guarded bool // see GuardCredentials
 
+	emptyInput bool // the command has read an input that had no bytes: see Stream
+
 	selected  selection
 	announced *atomic.Bool // whether a destructive command has named its cluster; nil for other commands
 }

@@ -23,6 +23,8 @@ func Interrupted(err error) error {
 // input is a file or stdin of any size. It shows how much was read, and a read that waits ends with the context.
 type input struct {
 	ctx      context.Context
+	env      *Env
+	hasBytes bool // a read has returned some
 	src      io.Reader
 	opened   *os.File  // nil for stdin
 	regular  bool      // a read never waits for another program
@@ -31,7 +33,7 @@ type input struct {
 }
 
 func OpenInput(ctx context.Context, e *Env, path string) (*input, error) {
-	in := &input{ctx: ctx, src: e.Deps.Stdin, began: time.Now()}
+	in := &input{ctx: ctx, env: e, src: e.Deps.Stdin, began: time.Now()}
 	if path != StandardStream {
 		f, err := terminal.Await(ctx, func() (*os.File, error) { return os.Open(path) }) // a named pipe waits for its writer
 		if _, is := errors.AsType[*os.PathError](err); is {
@@ -63,8 +65,12 @@ func (in *input) Read(b []byte) (n int, err error) {
 		n, err = terminal.Await(in.ctx, func() (int, error) { return in.src.Read(b) })
 	}
 	in.Progress.Add(int64(n))
+	in.hasBytes = in.hasBytes || n > 0
 	if err == io.EOF {
 		in.Progress.End()
+		if !in.hasBytes {
+			in.env.emptyInput = true
+		}
 		if !in.regular && !in.began.IsZero() {
 			awaitInterrupt(in.ctx, in.began)
 			in.began = time.Time{}

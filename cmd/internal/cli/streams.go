@@ -52,6 +52,9 @@ func (e *Env) ReadInput(path string, limit int, instead string) ([]byte, error) 
 		clear(data)
 		return nil, BadArgument(fmt.Sprintf("the input is larger than the limit of %d bytes", limit), instead)
 	}
+	if len(data) == 0 {
+		e.emptyInput = true
+	}
 	return data, nil
 }
 
@@ -80,6 +83,9 @@ func (e *Env) WriteOutput(path string, data []byte) error {
 
 // Stream writes to stdout, a device or a pipe, or to a file that is replaced in one step and that only its owner may read: half a
 // plaintext, or one that others can read, must never be there.
+//
+// The result of an empty input replaces no file that has content. The program that feeds a pipe has then usually failed, and the file may be
+// the last good copy.
 func (e *Env) Stream(path string, write func(io.Writer) error) error {
 	write = textOnTerminals(write)
 	if path == StandardStream {
@@ -88,8 +94,24 @@ func (e *Env) Stream(path string, write func(io.Writer) error) error {
 	if err := MayReplace(path); err != nil {
 		return err
 	}
-	return NotWritten(path, terminal.Write(e.Ctx, path, func() error { return wholefile.Write(path, write) }))
+	info, err := os.Stat(path)
+	hasContent := err == nil && wholefile.IsFile(info) && info.Size() > 0
+	err = terminal.Write(e.Ctx, path, func() error {
+		return wholefile.Write(path, func(w io.Writer) error {
+			if err := write(w); err != nil || !hasContent || !e.emptyInput { // write may be what reads the input
+				return err
+			}
+			return errEmptyInput
+		})
+	})
+	if errors.Is(err, errEmptyInput) {
+		return BadArgument(fmt.Sprintf("%v, so %s is not replaced", errEmptyInput, path),
+			"check the program that produces the input; if it is meant to be empty, remove the file first")
+	}
+	return NotWritten(path, err)
 }
+
+var errEmptyInput = errors.New("the input is empty")
 
 // SameFile reports whether two paths lead to one file, which need not be there yet.
 func SameFile(a, b string) bool {
