@@ -8,9 +8,8 @@ import (
 	"strconv"
 )
 
-// StrictOption is the name of a mount option. If the option is on, the mount refuses a request whose parameter encryption_context would not
-// be bound to the ciphertext. That parameter is never bound to a ciphertext in Vault's text form. The state machine does not interpret the
-// option, and stores it like any other unknown option.
+// StrictOption is the name of a mount option that asks for the refusal of an encryption_context that would bind nothing. Every mount now
+// refuses that, but Terraform files set the option, and agents of 1.0.0-rc.1 need it. The state machine stores it like any unknown option.
 const StrictOption = "strict_encryption_context"
 
 // Prefix begins every ciphertext in Vault's text form.

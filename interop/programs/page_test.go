@@ -43,7 +43,6 @@ func TestThePageOnPrograms(t *testing.T) {
 	page.Next("key create")
 	page.Next("VAULT_ADDR")
 	page.Next("aws credential create")
-	page.Next("strict_encryption_context")
 	says(c.Run(t, "/usr/bin/python3 with_hvac.py"), "hello")
 	says(c.Run(t, "/usr/bin/python3 with_boto3.py"), "hello")
 	says(c.Run(t, "cat with_hvac.py with_boto3.py with_both.py | /usr/bin/python3"), "'plaintext': 'aGVsbG8='")

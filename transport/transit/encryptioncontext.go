@@ -4,48 +4,62 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"slices"
+	"net/http"
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/conclave-vault/conclave/internal/vaulttext"
 )
 
 const encryptionContext = "encryption_context"
 
-// checkEncryptionContext warns of an encryption_context that the route ignores, because the caller believes that it keeps
-// other tenants out. A strict mount refuses the whole request. Call it after checkMount, which authenticates the caller.
+// checkQuery refuses a write that has a binding in its URL. Only the body of a write is read, so the value would be encrypted unbound.
+func checkQuery(r *http.Request) error {
+	if r.URL.RawQuery == "" || methodOf(r) != put {
+		return nil
+	}
+	query := r.URL.Query()
+	for _, name := range []string{"context", "associated_data", encryptionContext} {
+		if query.Get(name) != "" {
+			return invalid("%s binds nothing in the URL of a write, so nothing was done: pass it in the body", name)
+		}
+	}
+	return nil
+}
+
+// checkEncryptionContext refuses a whole request with an encryption_context that the route ignores, because the caller believes that it
+// keeps other tenants out. Call it after checkMount, which authenticates the caller.
 func (r *request) checkEncryptionContext(ctx context.Context) error {
 	parameter := r.ignoredEncryptionContext()
 	if parameter == "" {
 		return nil
 	}
-	strict := slices.ContainsFunc(r.mount.GetOptions(), isStrictOption)
-	r.log.warn(ctx, r.pattern, r.key(), strict)
-	problem := parameter + " binds nothing here: it applies only to decrypting or rewrapping a ciphertext of Conclave's " +
-		"or AWS KMS's API. To bind a value, pass context, as one base64 string, when you encrypt and decrypt it"
-	if strict {
-		return invalid("%s. Nothing was done, because the mount has the option %s", problem, vaulttext.StrictOption)
-	}
-	r.warn("%s", problem)
-	return nil
+	r.log.warn(ctx, r.pattern, r.key())
+	return invalid("%s binds nothing here, so nothing was done: it applies only to decrypting or rewrapping a ciphertext of Conclave's "+
+		"or AWS KMS's API. To bind a value, pass context, as one base64 string, when you encrypt and decrypt it", parameter)
 }
 
 // ignoredEncryptionContext names the first encryption_context that params.ciphertext will not read, or returns "".
 func (r *request) ignoredEncryptionContext() string {
 	decrypts := r.pattern == "decrypt/*" || r.pattern == "rewrap/*"
 	batched := r.values["batch_input"] != nil && strings.Contains(parameters[r.pattern], batch)
-	ignoredIn := func(p *params, read bool) bool {
-		return !p.unset(encryptionContext) && (!read || p.hasVaultCiphertext())
+	ignoredIn := func(p *params, read bool) string {
+		if !p.unset(encryptionContext) && (!read || p.hasVaultCiphertext()) {
+			return encryptionContext
+		}
+		for _, name := range [...]string{"EncryptionContext", "encryptionContext"} { // as Amazon's clients spell it
+			if !p.unset(name) {
+				return name
+			}
+		}
+		return ""
 	}
-	if ignoredIn(r.params, decrypts && !batched) {
-		return encryptionContext
+	if name := ignoredIn(r.params, decrypts && !batched); name != "" {
+		return name
 	}
 	if batched {
 		for i, item := range r.items() {
-			if ignoredIn(item, decrypts) {
-				return fmt.Sprintf("batch_input[%d].%s", i, encryptionContext)
+			if name := ignoredIn(item, decrypts); name != "" {
+				return fmt.Sprintf("batch_input[%d].%s", i, name)
 			}
 		}
 	}
@@ -59,7 +73,7 @@ const (
 	maxWarnings   = 1000
 )
 
-// CallerLog tells the operator who sends an encryption_context that binds nothing, because clients hide a response's warnings.
+// CallerLog tells the operator who sends an encryption_context that binds nothing, so that they can find the programs to fix.
 type CallerLog struct {
 	Logger *slog.Logger
 	// Caller names the sender of the request that the context belongs to.
@@ -70,19 +84,15 @@ type CallerLog struct {
 	warned map[callerRoute]bool
 }
 
-type callerRoute struct {
-	caller, route, key string
-	refused            bool // a refusal must not hide that a later value was encrypted unbound
-}
+type callerRoute struct{ caller, route, key string }
 
-func (l *CallerLog) warn(ctx context.Context, route, key string, refused bool) {
+func (l *CallerLog) warn(ctx context.Context, route, key string) {
 	if l == nil {
 		return
 	}
-	line := callerRoute{l.Caller(ctx), route, fmt.Sprintf("%.256s", key), refused}
+	line := callerRoute{l.Caller(ctx), route, fmt.Sprintf("%.256s", key)}
 	if l.due(line, time.Now()) {
-		l.Logger.WarnContext(ctx, "encryption_context binds nothing",
-			"caller", line.caller, "route", route, "key", line.key, "refused", refused)
+		l.Logger.WarnContext(ctx, "encryption_context binds nothing", "caller", line.caller, "route", route, "key", line.key)
 	}
 }
 

@@ -1,23 +1,10 @@
 package transit
 
 import (
-	"context"
-	"log/slog"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 )
-
-func TestARefusalDoesNotHideAnUnboundEncryption(t *testing.T) {
-	var out strings.Builder
-	log := CallerLog{Logger: slog.New(slog.NewTextHandler(&out, nil)), Caller: func(context.Context) string { return "app" }}
-	log.warn(t.Context(), "encrypt/*", "k", true)
-	log.warn(t.Context(), "encrypt/*", "k", false)
-	if !strings.Contains(out.String(), "refused=false") {
-		t.Errorf("the log has only: %s", &out)
-	}
-}
 
 func TestWarningsAreBoundedInEachPeriod(t *testing.T) {
 	var log CallerLog

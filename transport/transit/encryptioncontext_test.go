@@ -35,13 +35,13 @@ func TestAnEncryptionContextThatBindsNothing(t *testing.T) {
 	})
 	w.must(nil, err)
 	bound := fmt.Sprintf(`{"ciphertext": %q, %s}`, base64.StdEncoding.EncodeToString(made.GetCiphertext()), tenant7)
-	// Existing readers decrypt this value without a context.
-	prefixed := fmt.Sprintf(`"ciphertext": %q`, write("encrypt/k", `{"plaintext": "aGk=", `+tenant7+`}`)["ciphertext"])
+	prefixed := fmt.Sprintf(`"ciphertext": %q`, write("encrypt/k", `{"plaintext": "aGk="}`)["ciphertext"])
 
 	ignoring := map[string][]string{
-		"datakey/plaintext/k": {`{"bits": 256, ` + tenant7 + `}`},
-		"datakey/wrapped/k":   {`{"bits": 256, ` + tenant7 + `}`},
-		"hash":                {`{"input": "", ` + tenant7 + `}`},
+		"datakey/plaintext/k":    {`{"bits": 256, ` + tenant7 + `}`},
+		"datakey/wrapped/k":      {`{"bits": 256, ` + tenant7 + `}`},
+		"encrypt/k?context=Nw==": {`{"plaintext": ""}`},
+		"hash":                   {`{"input": "", ` + tenant7 + `}`},
 	}
 	for path, fields := range map[string]string{
 		"encrypt/k": `"plaintext": ""`, "decrypt/k": prefixed, "rewrap/k": prefixed,
@@ -53,15 +53,16 @@ func TestAnEncryptionContextThatBindsNothing(t *testing.T) {
 			`{"batch_input": [{` + fields + `}], ` + tenant7 + `}`,
 			`{"batch_input": [{` + fields + `}, {` + fields + `, ` + tenant7 + `}]}`,
 			`{"batch_input": [{` + fields + `, "encryption_context": "tenant=7"}]}`,
+			`{` + fields + `, "EncryptionContext": {"tenant": "7"}}`,
 		}
 	}
-	check := func(status int) {
+	check := func() {
 		for path, bodies := range ignoring {
 			for _, body := range bodies {
-				w.expect(status, "binds nothing", "owner", "PUT", "shop/"+path, body)
+				w.expect(400, "binds nothing", "owner", "PUT", "shop/"+path, body)
 			}
 		}
-		w.expect(status, "binds nothing", "user", "PUT", "shop/transit/encrypt/k", ignoring["encrypt/k"][0])
+		w.expect(400, "binds nothing", "user", "PUT", "shop/transit/encrypt/k", ignoring["encrypt/k"][0])
 		for _, call := range [][2]string{
 			{"decrypt/k", bound},
 			{"rewrap/k", bound},
@@ -75,21 +76,20 @@ func TestAnEncryptionContextThatBindsNothing(t *testing.T) {
 			}
 		}
 	}
-	w.expect(200, "must be true", "owner", "PUT", "sys/mounts/shop/tune", strings.Replace(strictMount, "true", "yes", 1))
-	check(200)
-	w.expect(204, "", "owner", "PUT", "sys/mounts/shop/tune", strictMount)
-	check(400)
+	check()
+	w.expect(200, "has no effect", "owner", "PUT", "sys/mounts/shop/tune", strings.Replace(strictMount, "true", "false", 1))
+	check()
 	w.expect(400, "binds nothing", "owner", "PUT", "shop/encrypt/new", ignoring["encrypt/k"][0])
 	w.expect(404, "", "owner", "GET", "shop/keys/new", "")
-	w.expect(200, "binds nothing", "owner", "PUT", "shop/nested/encrypt/k", ignoring["encrypt/k"][0])
-	w.expect(200, "is off now", "owner", "PUT", "sys/mounts/shop/tune", `{"options": {"class": "standard"}}`)
+	w.expect(400, "binds nothing", "owner", "PUT", "shop/nested/encrypt/k", ignoring["encrypt/k"][0])
+	w.expect(204, "", "owner", "PUT", "sys/mounts/shop/tune", strictMount)
+	w.expect(200, `"strict_encryption_context":"true"`, "owner", "GET", "sys/mounts/shop/tune", "")
 }
 
 func TestNodesAndAgentsLogWhoSendsAnIgnoredContext(t *testing.T) {
 	t.Parallel()
 	w := start(t)
 	w.expect(200, "", "owner", "PUT", "shop/keys/k", "")
-	w.expect(204, "", "owner", "PUT", "sys/mounts/shop/tune", strictMount)
 	token, _, err := w.admin.NewToken(t.Context(), &vaultpb.CreateTokenRequest{Name: "till", Role: "user"})
 	w.must(nil, err)
 	n := w.Node("n1")

@@ -368,6 +368,10 @@ func contradicts(r *request, k *vaultpb.Key) error {
 		return invalid("key %s exists in class %s; use another name, or move it with: conclave key set-class", r.name, k.GetClass())
 	case r.has("exportable") && !r.flag("exportable") && mayBeOutside(k):
 		return invalid("key %s exists, and is exportable or was exported; use another name", r.name)
+	case r.has("convergent_encryption") && r.flag("convergent_encryption") != k.GetConvergent(): // lookups would miss, or equal values show
+		return invalid("key %s exists with convergent_encryption=%t, which cannot change; use another name", r.name, k.GetConvergent())
+	case r.has("derived") && r.flag("derived") && !derived(k):
+		return invalid("key %s exists and is not derived, so it does not demand a context; use another name", r.name)
 	}
 	return nil
 }

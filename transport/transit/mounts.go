@@ -239,10 +239,6 @@ func (r mounts) write(ctx context.Context) (any, error) {
 	return nil, err
 }
 
-func isStrictOption(option *vaultpb.Label) bool {
-	return option.GetName() == vaulttext.StrictOption && option.GetValue() == "true"
-}
-
 // tune reads the settings that a record keeps, and warns about all others. Enabling has some of them in config.
 func (r mounts) tune(ctx context.Context, m *vaultpb.Mount, config *params) error {
 	if r.has("description") {
@@ -258,23 +254,14 @@ func (r mounts) tune(ctx context.Context, m *vaultpb.Mount, config *params) erro
 			}
 		}
 	}
-	wasStrict := slices.ContainsFunc(m.GetOptions(), isStrictOption)
 	if inert := r.readSettings(m, config); len(inert) > 0 {
 		r.warn("these settings have no effect in Conclave, and are only read back: %s", inert)
 	}
-	if wasStrict && !slices.ContainsFunc(m.GetOptions(), isStrictOption) {
-		r.warn("the option %s is off now, because options replaces all of a mount's options", vaulttext.StrictOption)
-	}
 	for _, option := range m.GetOptions() {
-		switch name := option.GetName(); name {
-		case fsm.MountExportable, fsm.MountClass:
-		case vaulttext.StrictOption:
-			if value := option.GetValue(); value != "true" && value != "false" {
-				r.warn("the option %s must be true to have an effect", name)
-			}
-		default:
-			r.warn("the option %.60q has no effect in Conclave, and is only read back; exportable, class and %s have one",
-				name, vaulttext.StrictOption)
+		name := option.GetName()
+		granted := name == vaulttext.StrictOption && option.GetValue() == "true" // every mount behaves so
+		if name != fsm.MountExportable && name != fsm.MountClass && !granted {
+			r.warn("the option %.60q has no effect in Conclave, and is only read back; exportable and class have one", name)
 		}
 	}
 	ignored := map[string]bool{}

@@ -41,6 +41,9 @@ func newParams(values map[string]any) *params {
 
 // readParams takes those of a write from its body, and all others from the query.
 func readParams(r *http.Request, room *scratch) (*params, error) {
+	if err := checkQuery(r); err != nil {
+		return nil, err
+	}
 	values := map[string]any{}
 	if methodOf(r) != put {
 		for name, given := range r.URL.Query() {

@@ -178,6 +178,8 @@ func TestACreationIsNotMetByAWeakerKey(t *testing.T) {
 	w.expect(200, "", "owner", "PUT", "transit/keys/k", `{"exportable": true}`)
 	w.expect(400, "exists, and is exportable", "owner", "PUT", "transit/keys/k", `{"exportable": false}`)
 	w.expect(400, "exists in class standard", "owner", "PUT", "transit/keys/k", `{"class": "public-trust"}`)
+	w.expect(400, "is not derived", "owner", "PUT", "transit/keys/k", `{"derived": true}`)
+	w.expect(400, "convergent_encryption=false", "owner", "PUT", "transit/keys/k", `{"derived": true, "convergent_encryption": true}`)
 	for _, way := range []string{"encrypt/k", "keys/k/import_version"} {
 		w.expect(400, "exists, and is exportable", "owner", "PUT", "transit/"+way, `{"plaintext": "", "ciphertext": "AAAA", "exportable": false}`)
 		w.expect(400, "exists in class standard", "owner", "PUT", "transit/"+way, `{"plaintext": "", "ciphertext": "AAAA", "class": "low"}`)
