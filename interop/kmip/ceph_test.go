@@ -70,19 +70,16 @@ func TestRetiringTheKeyOfARadosGateway(t *testing.T) {
 	c.Retire(t, c.Page(t, "storage.md"), old)
 }
 
-// reuseTheName gives the key's name to other bytes, and then follows the warning's advice.
+// reuseTheName checks that the key's name goes to other bytes only with the override, and that it can go back.
 func reuseTheName(t *testing.T, s *rig.Shell, gateway *ceph.Gateway, key string) {
 	s.Run(t, "conclave kmip rename "+key+" bucket-old")
-	warning := s.Run(t, "conclave kmip create bucket --folder kmip/ceph 2>&1")
-	says(t, warning, `the name "bucket" has belonged to `+key)
+	says(t, s.Run(t, "! conclave kmip create bucket --folder kmip/ceph 2>&1"), `the name "bucket" has belonged to `+key)
+	other := s.Run(t, "conclave kmip create bucket --folder kmip/ceph --reuse-name -o json | jq -j .key")
 	if answer := gateway.S3(t, "GET", "/cards/one", ""); !strings.HasPrefix(answer, "200 ") || answer == "200 4111 1111" {
 		t.Errorf("with another key, the gateway answers %q; the guide says that it returns garbage", answer)
 	}
-	for line := range strings.Lines(warning) {
-		if strings.HasPrefix(line, "  conclave kmip rename ") {
-			s.Run(t, line)
-		}
-	}
+	s.Run(t, "conclave kmip rename "+other+" stray")
+	s.Run(t, "conclave kmip rename "+key+" bucket")
 	says(t, gateway.S3(t, "GET", "/cards/one", ""), "200 4111 1111")
 }
 

@@ -109,6 +109,7 @@ func kmipCreate(e *cli.Env) *cobra.Command {
 		Type: ttlv.ObjectSymmetricKey, Format: ttlv.FormatRaw, Algorithm: ttlv.AlgorithmAES, Bits: 256,
 		UsageMask: ttlv.UsageEncrypt | ttlv.UsageDecrypt,
 	}}
+	var names nameGuard
 	c := &cobra.Command{
 		Use: "create NAME --folder FOLDER", Short: "Generate an AES-256 key for a client that creates none itself, such as Ceph",
 		Args: cobra.ExactArgs(1), Example: "  conclave kmip create photos --folder kmip/ceph",
@@ -120,6 +121,9 @@ func kmipCreate(e *cli.Env) *cobra.Command {
 			if err := nameIsFree(cmd, c, req.GetFolder(), args[0]); err != nil {
 				return err
 			}
+			if err := names.check(cmd.Context(), c, req.GetFolder(), map[string][]string{"": {args[0]}}); err != nil {
+				return err
+			}
 			req.Attributes = []*vaultpb.ObjectAttribute{{Name: fsm.AttributeName, Type: uint32(ttlv.TypeText), Value: []byte(args[0])}}
 			req.ActivateAt = &timestamppb.Timestamp{Seconds: 1} // whatever this machine's clock says, and the same when it is repeated
 			reply, err := c.CreateObject(cmd.Context(), req)
@@ -127,12 +131,12 @@ func kmipCreate(e *cli.Env) *cobra.Command {
 				return err
 			}
 			warnOfUnreadFolder(cmd.Context(), e, c, req.GetFolder())
-			warnOfReusedNames(cmd.Context(), e, c, req.GetFolder(), map[string]string{args[0]: reply.GetKey().GetName()})
 			e.WarnOfDuplicateName(reply.GetKey())
 			return e.Print(objectRow(reply.GetKey()).With("index", reply.GetIndex()))
 		}),
 	}
 	c.Flags().StringVar(&req.Folder, "folder", "", "the client's folder, such as kmip/ceph")
+	names.flag(c)
 	cli.Required(c, "folder")
 	return c
 }

@@ -35,6 +35,7 @@ type onboarding struct {
 	out, product, folder, addresses string
 	csr                             string // file
 	noFetch                         bool
+	allowFetch                      bool // --no-fetch=false was given
 	request                         *vaultpb.IssueCertificateRequest
 }
 
@@ -57,6 +58,7 @@ With --for mariadb, create a key and a token instead, and write the settings to 
 		Example: "  conclave kmip client orders-db --out /etc/mysql/kmip --for mysql",
 		Args:    cobra.ExactArgs(1),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
+			o.allowFetch = cmd.Flags().Changed("no-fetch") && !o.noFetch
 			if cmd.Flags().Changed("csr") {
 				if err := o.readCSR(); err != nil {
 					return err
@@ -114,7 +116,7 @@ func (o onboarding) run(e *cli.Env, cmd *cobra.Command, c *client.Client, typed 
 	if err := warnOfNesting(cmd.Context(), e, c, name, site.folder, actions); err != nil {
 		return err
 	}
-	if err := warnOfFetching(cmd.Context(), e, c, name, site.folder, slices.Contains(actions, fsm.OpFetch.Verb())); err != nil {
+	if err := o.checkFetching(cmd.Context(), e, c, name, site.folder, slices.Contains(actions, fsm.OpFetch.Verb())); err != nil {
 		return err
 	}
 	o.request.Name, o.request.RequestId = name, e.Flags.RequestID

@@ -56,8 +56,8 @@ func (o onboarding) actions(ctx context.Context, e *cli.Env, c *client.Client, n
 		holds[action] = slices.ContainsFunc(grants, func(g *vaultpb.Grant) bool { return fsm.Scope(g.GetPath()).Contains(fsm.Scope(o.folder)) })
 	}
 	if o.noFetch && holds[fsm.OpFetch] {
-		e.Say("warning: an earlier grant still lets %s fetch its objects; find it with: %s", name,
-			suggest.Command("conclave grant list --who %s", name))
+		return nil, cli.BadArgument("--no-fetch would have no effect, because an earlier grant lets "+name+" fetch its objects",
+			"remove that grant first; find it with: "+suggest.Command("conclave grant list --who %s", name))
 	}
 	noFetch := o.noFetch || !holds[fsm.OpFetch] && (holds[fsm.OpObjectEncrypt] || holds[fsm.OpObjectDecrypt])
 	var added []string
@@ -75,9 +75,9 @@ func (o onboarding) actions(ctx context.Context, e *cli.Env, c *client.Client, n
 	return verbs, nil
 }
 
-// warnOfFetching warns if a client will share objects with others, and only one side may fetch them. --no-fetch keeps
-// an object in the cluster only while it applies to every client.
-func warnOfFetching(ctx context.Context, e *cli.Env, c *client.Client, name, folder string, fetches bool) error {
+// checkFetching looks at the other clients of a folder. --no-fetch keeps an object in the cluster only while it applies to every client,
+// so it refuses to let a new one fetch objects that others may only use.
+func (o onboarding) checkFetching(ctx context.Context, e *cli.Env, c *client.Client, name, folder string, fetches bool) error {
 	fetchers, err := folderGrants(ctx, c, &vaultpb.ListGrantsRequest{Path: folder}, fsm.OpFetch)
 	if err != nil {
 		return err
@@ -90,14 +90,19 @@ func warnOfFetching(ctx context.Context, e *cli.Env, c *client.Client, name, fol
 		}
 		return nil
 	}
+	mayFetch := func(who, path string) bool {
+		return slices.ContainsFunc(fetchers, func(g *vaultpb.Grant) bool {
+			return g.GetWho() == who && fsm.Scope(g.GetPath()).Contains(fsm.Scope(path))
+		})
+	}
+	if o.allowFetch || mayFetch(name, folder) { // a new certificate for the same access widens nothing
+		return nil
+	}
 	users, err := folderGrants(ctx, c, &vaultpb.ListGrantsRequest{Path: folder}, fsm.OpObjectEncrypt, fsm.OpObjectDecrypt)
 	for _, user := range users {
-		if !slices.ContainsFunc(fetchers, func(g *vaultpb.Grant) bool {
-			return g.GetWho() == user.GetWho() && fsm.Scope(g.GetPath()).Contains(fsm.Scope(user.GetPath()))
-		}) {
-			e.Say("warning: %s uses the objects in %s without fetching them (--no-fetch), but this command lets %s fetch them. "+
-				"To keep them in the cluster, remove the new grant (%s) before you hand over the files, and use --no-fetch or "+
-				"another --folder", user.GetWho(), user.GetPath(), name, suggest.Command("conclave grant list --who %s", name))
+		if !mayFetch(user.GetWho(), user.GetPath()) {
+			return cli.BadArgument(fmt.Sprintf("%s uses the objects in %s without fetching them, but this command would let %s fetch them",
+				user.GetWho(), user.GetPath(), name), "--no-fetch, or another --folder; to let the objects leave the cluster, --no-fetch=false")
 		}
 	}
 	return err

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/integrations/objectfile"
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -21,6 +22,7 @@ import (
 type importing struct {
 	folder, owner   string
 	skipUnsupported bool
+	names           nameGuard
 }
 
 var importColumns = cli.ColumnsOf("key", "names", "state", "result")
@@ -53,6 +55,7 @@ objects that are there already are kept as they are.`,
 	c.Flags().StringVar(&in.folder, "folder", "", "the client's folder, such as kmip/nas")
 	c.Flags().StringVar(&in.owner, "owner", "", "only the objects of this `client` of the former server; needed if the file has several")
 	c.Flags().BoolVar(&in.skipUnsupported, "skip-unsupported", false, "leave out objects that cannot be stored, such as key pairs")
+	in.names.flag(c)
 	cli.Required(c, "folder")
 	return c
 }
@@ -112,9 +115,15 @@ func (in importing) requests(e *cli.Env, objects []objectfile.Object) (all []*va
 }
 
 func (in importing) run(ctx context.Context, e *cli.Env, c *client.Client, requests []*vaultpb.ImportObjectRequest) error {
+	wanted := map[string][]string{}
+	for _, r := range requests {
+		wanted[r.GetKey()] = namesAmong(r.GetAttributes())
+	}
+	if err := in.names.check(ctx, c, in.folder, wanted); err != nil {
+		return err
+	}
+	var unreported []string
 	rows := []any{} // any: as cli.Object holds lists
-	holders := map[string]string{}
-	defer warnOfReusedNames(ctx, e, c, in.folder, holders) // also if the import stops halfway
 	for i, r := range requests {
 		k, result, err := importObject(ctx, c, r)
 		clear(r.GetSecret())
@@ -125,18 +134,24 @@ func (in importing) run(ctx context.Context, e *cli.Env, c *client.Client, reque
 		if e.WarnOfDuplicateName(k); fsm.StateNamed(k.GetState()) == fsm.StateCompromised {
 			e.Say("warning: %s is compromised, so a client needs a grant of key.exception to fetch it", k.GetName())
 		}
-		if result != "imported" && k.GetState() != r.GetState() {
+		if result != "imported" && r.GetState() == fsm.StateCompromised.String() && !isCompromised(k) {
+			unreported = append(unreported, k.GetName())
+		} else if result != "imported" && k.GetState() != r.GetState() {
 			e.Say("warning: %s stays %s, although the file says %s: see conclave key revoke", k.GetName(), k.GetState(), r.GetState())
-		}
-		if result == "imported" {
-			for _, name := range objectNames(k) {
-				holders[name] = k.GetName()
-			}
 		}
 		rows = append(rows, objectRow(k).With("result", result))
 	}
 	warnOfUnreadFolder(ctx, e, c, in.folder)
-	return e.ShowItems(cli.Object{{Name: "items", Value: rows}}, cli.Layout{Brief: importColumns, Wide: importColumns})
+	err := e.ShowItems(cli.Object{{Name: "items", Value: rows}}, cli.Layout{Brief: importColumns, Wide: importColumns})
+	if err != nil || len(unreported) == 0 {
+		return err
+	}
+	return kind.New(kind.KeyState, "the file says that these objects are compromised, but an import does not change the state of one "+
+		"that exists: "+strings.Join(unreported, ", "), map[string]string{kind.MetaTry: suggest.Command("conclave incident %s", unreported[0])})
+}
+
+func isCompromised(k *vaultpb.Key) bool {
+	return slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetCompromisedAt() != nil })
 }
 
 // importObject accepts an object that an earlier run has imported. It compares the bytes, because another server may have given out

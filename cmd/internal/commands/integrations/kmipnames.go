@@ -67,17 +67,20 @@ func warnOfUnreadFolder(ctx context.Context, e *cli.Env, c *client.Client, folde
 
 func kmipRename(e *cli.Env) *cobra.Command {
 	req := &vaultpb.RenameObjectRequest{}
+	var names nameGuard
 	var preview impact.Preview
 	c := &cobra.Command{
 		Use: "rename KEY NAME", Short: "Change the name by which clients find an object", Args: cobra.ExactArgs(2),
 		Long: `Replace all the names of an object with one new name. Its identifier and bytes stay the same. KEY is the name of its key, as
-conclave kmip list shows it. A name that another object in the folder has is refused.`,
+conclave kmip list shows it. A name is refused if another object in the folder has it, or had it and may have been fetched.`,
 		ValidArgsFunction: e.Completing(cli.FirstArgument(cli.KeyNames)),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req.RequestId, req.Key, req.NewName = e.Flags.RequestID, args[0], args[1]
 			name := warnOfNumber(cmd.Context(), e, c, args[0])
 			if folder := fsm.KeyName(name).Folder(); folder != "" { // otherwise there is no such object
-				warnOfReusedNames(cmd.Context(), e, c, folder, map[string]string{args[1]: name})
+				if err := names.check(cmd.Context(), c, folder, map[string][]string{name: {args[1]}}); err != nil {
+					return err
+				}
 			}
 			if preview.Dry {
 				return preview.Show(cmd.Context(), e, c, name, 0)
@@ -89,6 +92,7 @@ conclave kmip list shows it. A name that another object in the folder has is ref
 	}
 	cli.WhyFlag(c, &req.Reason, false)
 	preview.Flag(c)
+	names.flag(c)
 	return c
 }
 

@@ -74,7 +74,7 @@ func (o onboarding) runForMariaDB(e *cli.Env, cmd *cobra.Command, c *client.Clie
 	if err := warnOfNesting(ctx, e, c, site.name, site.folder, []string{fsm.OpFetch.Verb()}); err != nil {
 		return err
 	}
-	if err := warnOfFetching(ctx, e, c, site.name, site.folder, true); err != nil {
+	if err := o.checkFetching(ctx, e, c, site.name, site.folder, true); err != nil {
 		return err
 	}
 	key, err := systemKey(ctx, c, site.folder)
@@ -113,7 +113,8 @@ func (o onboarding) runForMariaDB(e *cli.Env, cmd *cobra.Command, c *client.Clie
 // refuseKMIPFlags refuses the command's flags that concern only a certificate or the KMIP port.
 func refuseKMIPFlags(cmd *cobra.Command) (err error) {
 	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
-		if f.Changed && !slices.Contains([]string{"out", "for", "folder", "ttl", "returning"}, f.Name) {
+		allowsFetch := f.Name == "no-fetch" && f.Value.String() == "false"
+		if f.Changed && !allowsFetch && !slices.Contains([]string{"out", "for", "folder", "ttl", "returning"}, f.Name) {
 			err = cli.BadArgument("--"+f.Name+" does not apply to MariaDB, which calls the first address of --addr with a token",
 				"conclave help mariadb")
 		}
