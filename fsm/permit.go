@@ -206,7 +206,7 @@ func (a attempt) ifPartnerKeyStopped(p Permission) Permission {
 		return p
 	}
 	return denyUse(CodeState, "the key version is %s, so its signatures are not accepted: "+
-		"to check an old signature yourself, use its public key (conclave key public)", state)
+		"to check an old signature, give a reason, which is logged (--reason)", state)
 }
 
 func (a attempt) ifKeySuspended(p Permission) Permission {
@@ -262,8 +262,10 @@ func (a attempt) ifHeld(p Permission) Permission {
 }
 
 // onlyVerifies reports whether this is a verification with a partner's key. Such a key has no other use here, so a warning in
-// place of a refusal would stop nothing.
-func (a *attempt) onlyVerifies() bool { return a.is(publicOnly) && a.op == OpVerify }
+// place of a refusal would stop nothing. A caller who gives a reason is treated as with any other key: see State.Distrust.
+func (a *attempt) onlyVerifies() bool {
+	return a.is(publicOnly) && a.op == OpVerify && strings.TrimSpace(a.reason) == ""
+}
 
 // inState is NIST SP 800-57 Part 1 Rev. 5 §7: it decides the use as if the version were in the given state.
 func (a *attempt) inState(state KeyState) Permission {

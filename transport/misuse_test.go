@@ -167,7 +167,10 @@ func TestEndedVersionsAreEventsOnlyWhenTheyAreTried(t *testing.T) {
 	_ = signs(t, app, "leaked")
 	w.raises("compromised-key-used app leaked")
 
-	w.ok(app.Verify(ctx, &vaultpb.VerifyRequest{Name: "trusted", Data: []byte("m"), Signature: signed.GetSignature()}))
+	_, err = app.Verify(ctx, &vaultpb.VerifyRequest{Name: "trusted", Data: []byte("m"), Signature: signed.GetSignature()})
+	if kind.Of(err) != kind.KeyState {
+		t.Fatal(err)
+	}
 	w.ok(app.Batch(ctx, itemsOf(&vaultpb.DecryptRequest{Name: "old", Ciphertext: sealed.GetCiphertext()})))
 	all := w.raises("compromised-key-used app leaked", "compromised-key-used app trusted", "scheduled-key-used app old")
 	if next := all[0].GetNext(); next != "conclave key cancel-destroy old --version 1" {

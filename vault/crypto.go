@@ -301,15 +301,25 @@ func (cr *Crypto) VerifyMAC(ctx context.Context, c policy.Principal, name fsm.Ke
 	})
 }
 
-// Verify checks a signature with public halves, likewise.
+// Verify checks a signature with public halves, likewise. It fails with guard.ErrKeyState if the signature may be an attacker's: see
+// fsm.State.Distrust.
 func (cr *Crypto) Verify(ctx context.Context, c policy.Principal, name fsm.KeyName, n fsm.Version, in hsm.SignInput, signature []byte) (Output, bool, error) {
+	return cr.VerifyWithReason(ctx, c, name, n, in, signature, "")
+}
+
+// VerifyWithReason is Verify, but accepts such a signature with a warning if there is a reason, which it logs.
+func (cr *Crypto) VerifyWithReason(
+	ctx context.Context, c policy.Principal, name fsm.KeyName, n fsm.Version, in hsm.SignInput, signature []byte, reason string,
+) (Output, bool, error) {
 	if err := limited(in.Message, "message"); err != nil {
 		return Output{}, false, err
 	}
 	var alg hsm.Algorithm
 	tried := map[fsm.Version][]byte{} // public halves under which it does not verify
-	req := guard.Request{Caller: c, Op: fsm.OpVerify, Name: name, Version: n}
+	var matched guard.Selected
+	req := guard.Request{Caller: c, Op: fsm.OpVerify, Name: name, Version: n, Reason: reason}
 	out, ok, err := cr.eachVersion(ctx, req, len(in.Message), func(req guard.Request) (guard.Selected, error) {
+		req.Trial = true // only here: searchVersions would record a failed search as a use of the private key
 		s, err := cr.inspectPublic(ctx, req)
 		if err != nil {
 			return s, err
@@ -320,11 +330,16 @@ func (cr *Crypto) Verify(ctx context.Context, c policy.Principal, name fsm.KeyNa
 		}
 		tried[s.Version.Version] = s.Version.PublicKey
 		if err = hsm.Verify(alg, in, s.Version.PublicKey, signature); err == nil {
-			cr.guard.CountPublic(ctx, c, fsm.OpVerify, s)
+			matched = s
 		}
 		return s, err
 	})
-	if err == nil && !ok {
+	if ok {
+		accepted, err := cr.guard.AcceptSignature(ctx, req, matched)
+		out, err = finish(Output{}, accepted, err)
+		return out, err == nil, err
+	}
+	if err == nil {
 		if err := cr.plane.CheckKey(name); err != nil { // a damaged public key would refuse every good signature
 			return Output{}, false, err
 		}
@@ -332,7 +347,7 @@ func (cr *Crypto) Verify(ctx context.Context, c policy.Principal, name fsm.KeyNa
 			out.Warning = fmt.Sprintf("it is a valid signature by another scheme; verify it with --scheme %s", scheme)
 		}
 	}
-	return out, ok, err
+	return out, false, err
 }
 
 // otherScheme is the one by which a signature verifies that does not by in's; "" if there is none. Other programs have other defaults, and their users
@@ -464,7 +479,8 @@ func (cr *Crypto) candidates(req guard.Request) []fsm.Version {
 	return all
 }
 
-// PublicKey returns the public half of a version.
+// PublicKey returns the public half of a version. A compromised one must be named: a caller who asks for the primary version is about
+// to verify or encrypt with it, where no node can refuse that.
 func (cr *Crypto) PublicKey(ctx context.Context, c policy.Principal, name fsm.KeyName, n fsm.Version) (fsm.Key, fsm.KeyVersion, uint64, error) {
 	k, index, err := cr.plane.Key(ctx, c, name)
 	if err == nil {
@@ -473,10 +489,7 @@ func (cr *Crypto) PublicKey(ctx context.Context, c policy.Principal, name fsm.Ke
 	if err != nil {
 		return fsm.Key{}, fsm.KeyVersion{}, 0, err
 	}
-	if n == 0 {
-		n = k.Primary
-	}
-	kv, found := k.Version(n)
+	kv, found := k.Version(cmp.Or(n, k.Primary))
 	switch {
 	case !found:
 		return k, kv, 0, fmt.Errorf("%w: key %q has no version %d", guard.ErrNotFound, name, n)
@@ -484,6 +497,10 @@ func (cr *Crypto) PublicKey(ctx context.Context, c policy.Principal, name fsm.Ke
 		return k, kv, 0, fmt.Errorf("%w: key %q is %s, and its public key was not kept", guard.ErrKeyState, name, kv.State)
 	case len(kv.PublicKey) == 0:
 		return k, kv, 0, fmt.Errorf("%w: %s keys are secret and have no public key", control.ErrInvalid, k.Algorithm)
+	}
+	if why := cr.plane.State().Compromises().Describe(&kv); why != "" && n == 0 {
+		return k, kv, 0, &guard.VersionError{Err: guard.ErrKeyState, Key: name, Version: kv.Version, Why: fmt.Sprintf(
+			"%s, so do not verify or encrypt with its public key; to get it all the same, name the version (--version %d)", why, kv.Version)}
 	}
 	return k, kv, index, nil
 }

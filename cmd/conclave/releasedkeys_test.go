@@ -34,7 +34,13 @@ func (s *shell) keysWork() {
 		}
 	}
 	each(".ciphertext", func(key, file string) { yields("decrypt "+key+" "+file, message) })
-	each(".signature", func(key, file string) { s.run("verify " + key + " made/message --signature-file " + file) })
+	each(".signature", func(key, file string) {
+		line := "verify " + key + " made/message --signature-file " + file
+		if key == "ecdsa-p521" { // it was suspended after the backup
+			line += " --reason corpus"
+		}
+		s.run(line)
+	})
 	each(".jws", func(key, file string) { s.run("verify " + key + " made/message --format jws --signature-file " + file) })
 	each(".mac", func(key, file string) { yields("mac "+key+" --in made/message --field mac", s.read(file)) })
 	each(".peer", func(key, file string) { yields("agree "+key+" --peer "+file, s.read("made/"+key+".secret")) })

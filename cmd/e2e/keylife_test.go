@@ -71,9 +71,7 @@ func lifeOfAKey(t *testing.T, c *devCluster) {
 		t.Errorf("a suspended key: %+v", k)
 	}
 	who.refuses(t, 8, "suspended", "sign", "life/a", "--in", m)
-	if warned := who.ok(t, "verify", "life/a", "--in", m, "--signature", signature, "--field", "warning"); strings.TrimSpace(warned.out) == "" {
-		t.Error("verifying under a suspended key warns of nothing")
-	}
+	who.refuses(t, 8, "suspended", "verify", "life/a", "--in", m, "--signature", signature)
 	who.ok(t, "key", "resume", "life/a", "--reason", "it is fine")
 	who.ok(t, "sign", "life/a", "--in", m)
 
@@ -145,7 +143,8 @@ func compromised(t *testing.T, c *devCluster) {
 	}
 	who.exits(t, 8, "sign", "life/c", "--in", m)
 	who.exits(t, 8, "key", "resume", "life/c", "--reason", "x")
-	if w := who.field(t, "warning", "verify", "life/c", "--in", m, "--signature", signature); !strings.Contains(w, "compromised") {
+	who.exits(t, 8, "verify", "life/c", "--in", m, "--signature", signature)
+	if w := who.field(t, "warning", "verify", "life/c", "--in", m, "--signature", signature, "--reason", "audit"); !strings.Contains(w, "compromised") {
 		t.Errorf("verifying under a compromised key warns %q", w)
 	}
 	who.ok(t, "key", "rotate", "life/c")

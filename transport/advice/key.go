@@ -62,8 +62,8 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 	kept := "what they encrypted or authenticated stays readable for administrators and anyone who is granted key.exception, with a " +
 		"reason that is logged (--reason)"
 	if hsm.Algorithm(k.GetAlgorithm()).Family() == hsm.FamilySign {
-		kept = "signatures still verify, with a warning: both existing signatures and an attacker's; --refuse-signatures makes them fail"
-		if k.GetPublicOnly() || req.GetRefuseSignatures() {
+		kept = "their signatures verify only for a caller who gives a reason, which is logged (--reason)"
+		if req.GetRefuseSignatures() {
 			kept = "no signature verifies under them any more"
 		}
 	}

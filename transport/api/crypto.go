@@ -46,7 +46,8 @@ func (s cryptoServer) verifyReply(o vault.Output, valid, strict bool, err error)
 func (s cryptoServer) Verify(ctx context.Context, r *vaultpb.VerifyRequest) (*vaultpb.VerifyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.VerifyReply, error) {
 		in := signInput(r.GetData(), r.GetPrehashed(), r.GetScheme())
-		o, valid, err := s.vault.Crypto.Verify(ctx, c, fsm.KeyName(r.GetName()), fsm.Version(r.GetVersion()), in, r.GetSignature())
+		name, version := fsm.KeyName(r.GetName()), fsm.Version(r.GetVersion())
+		o, valid, err := s.vault.Crypto.VerifyWithReason(ctx, c, name, version, in, r.GetSignature(), r.GetReason())
 		return s.verifyReply(o, valid, r.GetStrict(), err)
 	})
 }

@@ -21,7 +21,7 @@ func (c Crypto) Sign(ctx context.Context, key string, message []byte) ([]byte, e
 }
 
 // Verify returns nil only for a signature that can be relied on. A wrong one gives [ErrNotVerified]. One that matches a suspended,
-// compromised or held version gives kind.KeyState; to accept it with a warning, use [Client.Verify].
+// compromised or held version gives kind.KeyState; to check it all the same, give [Client.Verify] a reason.
 func (c Crypto) Verify(ctx context.Context, key string, message, signature []byte) error {
 	return reliable(c.client.Verify(ctx, &vaultpb.VerifyRequest{Name: key, Data: message, Signature: signature}))
 }

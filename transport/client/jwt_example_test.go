@@ -40,7 +40,7 @@ func ExampleClient_JWTSigner() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	// Without Strict, the token of a compromised version would verify too. Check the returned claims yourself.
+	// Strict also refuses the token of a destroyed or held version. Check the returned claims yourself.
 	_, reply, err := c.VerifyJWS(ctx, []byte(token), client.SignatureKey{Name: "shop/sessions", Strict: true})
 	fmt.Println(reply.GetVersion(), err)
 	// Output: 1 <nil>

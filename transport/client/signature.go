@@ -48,8 +48,10 @@ type SignatureKey struct {
 	Digest bool
 	// Prehash signs the SHA-512 digest of the input as the message. Ed25519 and ML-DSA need it above 1 MiB. The verifier must do the same.
 	Prehash bool
-	// Strict makes a verification fail with kind.KeyState if the signature is that of a suspended, compromised or held version.
+	// Strict makes a verification fail with kind.KeyState wherever it would succeed with a warning, as for a destroyed or held version.
 	Strict bool
+	// Reason lets a verification accept the signature of a compromised, suspended or locked-down version. The node logs it.
+	Reason string
 }
 
 func (k SignatureKey) validate() error {
@@ -218,7 +220,6 @@ func (c *Client) SignFile(ctx context.Context, src io.Reader, key SignatureKey) 
 }
 
 // VerifyFile checks that signature, in key.Format, is one of src. It answers as Verify does. A JWS may be detached, or must hold exactly src.
-// Set key.Strict, or the signature of a compromised version is valid too.
 func (c *Client) VerifyFile(ctx context.Context, src io.Reader, signature []byte, key SignatureKey) (*vaultpb.VerifyReply, error) {
 	s, err := c.beginSigning(ctx, src, key)
 	if err != nil {
@@ -245,18 +246,15 @@ func (c *Client) VerifyFile(ctx context.Context, src io.Reader, signature []byte
 		}
 	}
 	req := &vaultpb.VerifyRequest{Name: key.Name, Version: key.Version, Scheme: cmp.Or(key.Scheme, s.suite.scheme), Signature: signature}
-	req.Strict = key.Strict
+	req.Strict, req.Reason = key.Strict, key.Reason
 	if req.Data, req.Prehashed, err = s.data(token.header); err != nil {
 		return nil, err
 	}
 	return c.Verify(ctx, req)
 }
 
-// VerifyJWS accepts the signature of a compromised, suspended or held key version unless key.Strict is set. Set it whenever you act on
-// the result: without it, the only sign of a stolen key is the reply's warning.
-//
-// It checks a compact JWS and returns the message inside, only if the signature is valid. It does not look at the claims of a JWT, such
-// as its expiry.
+// VerifyJWS checks a compact JWS and returns the message inside, only if the signature is valid. It does not look at the claims of a JWT,
+// such as its expiry.
 func (c *Client) VerifyJWS(ctx context.Context, token []byte, key SignatureKey) ([]byte, *vaultpb.VerifyReply, error) {
 	parsed, _ := parseJWS(token) // VerifyFile reports the error
 	key.Format = JWS

@@ -14,8 +14,8 @@ import (
 var ErrNotVerified = kind.New(kind.NotVerified, "does not verify", nil)
 
 // Verify checks a signature. It returns ErrNotVerified, beside the reply, where the reply says that the signature is not
-// valid: a caller who looks only at the error is never wrong. Without in.Strict, a signature of a suspended or compromised
-// version is valid, and the reply has a warning.
+// valid: a caller who looks only at the error is never wrong. A signature of a compromised, suspended or locked-down version
+// gives kind.KeyState, unless in.Reason is set.
 func (c *Client) Verify(ctx context.Context, in *vaultpb.VerifyRequest, opts ...grpc.CallOption) (*vaultpb.VerifyReply, error) {
 	return verified(invoke[vaultpb.VerifyReply](ctx, c, vaultpb.Crypto_Verify_FullMethodName, in, opts))
 }

@@ -304,7 +304,7 @@ func TestAChangeIsWhatWasSeen(t *testing.T) {
 	v := loggedIn(t, c, c.AdminCertificate)
 	v.get("change?name=k&do=destroy").says("The cluster would refuse", "deactivate it first")
 	stale := v.get("change?name=k&do=compromise").
-		says("Version 1: active becomes compromised", "Show what depends on it", "signatures still verify").
+		says("Version 1: active becomes compromised", "Show what depends on it", "their signatures verify only for a caller who gives a reason").
 		form("reason", "leak", "confirm", "k")
 
 	rotate := v.get("change?name=k&do=rotate").form()

@@ -217,7 +217,7 @@ func (r *request) verify(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	how, field := r.signing(k.GetAlgorithm()), "signature"
+	how, field, reason := r.signing(k.GetAlgorithm()), "signature", r.reason()
 	items := r.items()
 	if len(items) > 0 && items[0].text("hmac") != "" {
 		field = "hmac"
@@ -230,19 +230,19 @@ func (r *request) verify(ctx context.Context) (any, error) {
 		return operation[*vaultpb.VerifyMacRequest, *vaultpb.VerifyReply]{
 			failed: http.StatusOK, call: r.crypto.VerifyMac,
 			ask: func(p *params) *vaultpb.VerifyMacRequest {
-				req := &vaultpb.VerifyMacRequest{Name: k.GetName(), Data: p.needed("input")}
+				req := &vaultpb.VerifyMacRequest{Name: k.GetName(), Data: p.needed("input"), Reason: reason}
 				req.Version, req.Mac = p.versioned("hmac", std)
 				return req
 			},
 			answer: func(_ *params, _ *vaultpb.VerifyMacRequest, reply *vaultpb.VerifyReply, err error) (result, error) {
-				return verified(reply, err)
+				return verified(reply, reason, err)
 			},
 		}.each(ctx, r)
 	}
 	return operation[*vaultpb.VerifyRequest, *vaultpb.VerifyReply]{
 		failed: http.StatusOK, call: r.crypto.Verify,
 		ask: func(p *params) *vaultpb.VerifyRequest {
-			req := &vaultpb.VerifyRequest{Name: k.GetName(), Scheme: how.scheme}
+			req := &vaultpb.VerifyRequest{Name: k.GetName(), Scheme: how.scheme, Reason: reason}
 			req.Version, req.Signature = how.parse(p)
 			req.Data, req.Prehashed = how.input(p, p.needed("input"))
 			return req
@@ -251,13 +251,13 @@ func (r *request) verify(ctx context.Context) (any, error) {
 			if reply.GetValid() && how.salt != rsa.PSSSaltLengthAuto {
 				reply.Valid, err = r.hasSalt(ctx, how, req)
 			}
-			return verified(reply, err)
+			return verified(reply, reason, err)
 		},
 	}.each(ctx, r)
 }
 
-func verified(reply *vaultpb.VerifyReply, err error) (result, error) {
-	if reply.GetValid() && reply.GetWarning() != "" { // Vault's clients read nothing but valid
+func verified(reply *vaultpb.VerifyReply, reason string, err error) (result, error) {
+	if reply.GetValid() && reply.GetWarning() != "" && strings.TrimSpace(reason) == "" { // Vault's clients read nothing but valid
 		return result{}, kind.New(kind.KeyState, "it was made with this key, but "+reply.GetWarning(), nil)
 	}
 	return result{valid: reply.GetValid()}, err

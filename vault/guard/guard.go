@@ -366,7 +366,7 @@ func (g *Guard) decide(s *fsm.State, req Request) (Selected, error) {
 	if v == nil {
 		return Selected{}, fmt.Errorf("%w: key %q has no version %d", ErrNotFound, req.Name, req.Version)
 	}
-	p := req.permit(s, k, v)
+	p := req.checkTrust(s, k, v, req.permit(s, k, v))
 	if !p.Allowed {
 		return Selected{}, refusal(p, *k, *v)
 	}

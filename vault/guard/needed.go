@@ -90,6 +90,9 @@ func (g *Guard) notePublicKeyUse(op fsm.Action, who fsm.Actor, sel Selected) {
 
 // remember adds a use from before a restart to the ledger. It takes no lock, because the guard is not in use yet.
 func (l *ledger) remember(use usage.LastUse) {
+	if fsm.Action(use.Action) == fsm.OpVerify { // it was recorded for its reason, and shows no need: see notePublicKeyUse
+		return
+	}
 	id := accountID{fsm.KeyID(use.Of.KeyID), fsm.Version(use.Of.Version)}
 	l.tallyOf(id).note(use.Time.UnixMilli())
 	l.recovered[id] = append(l.recovered[id], use)

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
+	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/identity/members"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
@@ -159,9 +160,9 @@ func TestAPartitionedNodeDoesNotVouch(t *testing.T) {
 		}
 		w.heal()
 		w.serving(3)
-		got, valid, err := lone.vault.Crypto.Verify(w.ctx(), w.admin, "pay", 0, message(1), out.Bytes)
-		if err != nil || !valid || got.Warning == "" {
-			t.Errorf("after healing: %t, warning %q, %v", valid, got.Warning, err)
+		_, valid, err := lone.vault.Crypto.Verify(w.ctx(), w.admin, "pay", 0, message(1), out.Bytes)
+		if valid || !errors.Is(err, guard.ErrKeyState) {
+			t.Errorf("after healing: %t, %v", valid, err)
 		}
 	})
 }

@@ -149,6 +149,10 @@ func explain(s *fsm.State, q policy.Question) Explanation {
 			e.refuse(p.Message)
 			return e
 		}
+		if why := s.Distrust(k, new(k.PrimaryVersion())); why != "" && (d.Action == fsm.OpVerify || d.Action == fsm.OpVerifyMAC) {
+			e.refuse(why + ", so it verifies only with a reason")
+			return e
+		}
 	case q.On.Name != "" && class == nil:
 		e.Reasons = append(e.Reasons, "there is no key "+string(q.On.Name)+" yet")
 	}

@@ -169,7 +169,9 @@ func showTang(ctx context.Context, e *cli.Env, c *client.Client, name string) er
 		return kind.New(kind.NotFound, "key "+name+" is destroyed, or is not a Tang key", map[string]string{kind.MetaTry: "conclave tang list"})
 	}
 	m := tangMachine{Name: strings.TrimPrefix(name, fsm.TangKeys), Key: name, State: k.GetState(), Networks: k.GetTangNetworks()}
-	if m.Thumbprint, err = tangThumbprint(ctx, c, name+fsm.TangSigner); err != nil {
+	if m.Thumbprint, err = tangThumbprint(ctx, c, name+fsm.TangSigner); kind.Of(err) == kind.KeyState {
+		e.Say("there is no thumbprint to trust: %v", err)
+	} else if err != nil {
 		return err
 	}
 	status, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})

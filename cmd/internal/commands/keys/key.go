@@ -207,7 +207,7 @@ func keyPublic(e *cli.Env) *cobra.Command {
 		}
 		return e.WriteText(reply.GetPem())
 	})
-	versionFlag(e, c, &req.Version, "key version; 0 means the primary version")
+	versionFlag(e, c, &req.Version, "key version; 0 means the primary version, unless that is compromised")
 	c.Flags().BoolVar(&jwks, "jwks", false,
 		"print a JSON Web Key Set for verifiers of JWTs, without the versions that are finished, compromised, suspended or being destroyed")
 	output.flags(c)

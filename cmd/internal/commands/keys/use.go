@@ -170,6 +170,8 @@ func verifyCommand(e *cli.Env) *cobra.Command {
 	c.Flags().StringVar(&payloadOut, "payload-out", "", "read no input: verify the message inside the JWS, and write it to this `file`; - is stdout")
 	versionFlag(e, c, &what.key.Version, "key version; 0 accepts any version that verifies")
 	strictFlag(c, &what.key.Strict)
+	c.Flags().StringVar(&what.key.Reason, "reason", "",
+		"accept a signature of a compromised, suspended or locked-down version, and record this reason in the usage log")
 	c.MarkFlagsOneRequired("signature", "signature-file")
 	c.MarkFlagsMutuallyExclusive("signature", "signature-file")
 	c.MarkFlagsMutuallyExclusive("in", "payload-out")
@@ -223,7 +225,7 @@ func verifyMacCommand(e *cli.Env) *cobra.Command {
 
 func strictFlag(c *cobra.Command, strict *bool) {
 	c.Flags().BoolVar(strict, "strict", false,
-		"turn a warning, such as that the version is suspended or compromised, into exit code 8; use it in scripts")
+		"turn a warning, such as that the version is destroyed or held, into exit code 8")
 }
 
 func contextFlag(c *cobra.Command, context *[]string) {
