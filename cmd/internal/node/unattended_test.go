@@ -181,7 +181,7 @@ var chores = []string{"drills-overdue", "reviews-overdue", "kmip-clients-ending"
 func (c *unattendedCompany) keyWarnings() (all []string) {
 	time.Sleep(5 * time.Second) // of the bubble's clock: the nodes look at their rules once more
 	for _, a := range c.leader().alerts.Raised() {
-		if rule := a.Rule(); rule.Cluster && rule.Severity != "notice" && !slices.Contains(chores, a.Name) {
+		if rule := a.Rule(); rule.Cluster && rule.SeverityOnNode() != "notice" && !slices.Contains(chores, a.Name) {
 			all = append(all, a.Name)
 		}
 	}
