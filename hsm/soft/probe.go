@@ -50,7 +50,8 @@ func probeAlgorithm(alg hsm.Algorithm, r *region) (row hsm.Capability) {
 	defer c.Release()
 	row.Can |= hsm.CanWrap | hsm.CanUnwrap | hsm.CanImport // one parser and one key wrap, wherever a key was made
 	if !isTriedElsewhere(alg) {
-		if err := exercise(alg, c.material, spki); err != nil {
+		// The checksum covers private fields of the libraries' keys. If a later library changes one in use, every call would fail.
+		if _, err := c.checked(func() ([]byte, error) { return nil, exercise(alg, c.material, spki) }); err != nil {
 			return missing("use", err)
 		}
 	}

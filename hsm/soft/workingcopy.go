@@ -47,11 +47,16 @@ func use[M wiper](ctx context.Context, c *workingCopy, operation string, f func(
 	if !ok {
 		return nil, fmt.Errorf("%w: %s with %s", hsm.ErrUnsupported, operation, c.algorithm)
 	}
+	return c.checked(func() ([]byte, error) { return f(m) })
+}
+
+// checked runs an operation on the material of c between two comparisons of its checksum.
+func (c *workingCopy) checked(operation func() ([]byte, error)) ([]byte, error) {
 	return erased(func() ([]byte, error) {
 		if c.memory.checksum() != c.checksum { // a library may panic on a damaged key
 			return nil, errDamagedCopy
 		}
-		result, err := f(m)
+		result, err := operation()
 		// This check decides. It overrides an error too, because users discard data that they are told does not verify.
 		if c.memory.checksum() != c.checksum {
 			clear(result)
