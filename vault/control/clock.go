@@ -58,6 +58,8 @@ type comparison struct {
 	leap time.Duration // how far that median is ahead of the time that the cluster kept
 	sure bool          // a majority answered
 	told bool          // the node's log says that they leapt: that of a leader does
+	// lagging reports that a node's kept time is more than maxLeap behind the median of the clocks.
+	lagging bool
 }
 
 func (c *comparison) leapt() bool { return c.leap.Abs() > maxLeap }
@@ -111,6 +113,7 @@ func (t *Clock) compareClock(ctx context.Context, needed func(*comparison) bool)
 		c.off, c.sure = offsets[(len(offsets)-1)/2], true
 	}
 	c.leap = t.leap(c.wall.Add(c.off), kept, c.wall)
+	c.lagging = len(kept) > 0 && c.off-slices.Min(kept) > maxLeap
 	c.told = c.leapt() && t.plane.Leads()
 	t.compared.Store(c)
 	if c.told && (last == nil || !last.told) {
@@ -289,11 +292,12 @@ func (t *Clock) watchClock(ctx context.Context) error {
 			if !t.plane.State().Initialised() {
 				continue
 			}
-			if c := t.compareClock(ctx, always); !c.sure {
+			c := t.compareClock(ctx, always)
+			if !c.sure {
 				tick.Reset(clockPeriod / 5)
 			}
 			if t.plane.Leads() && t.plane.ReadyToLead(ctx) == nil {
-				t.tellLog(ctx)
+				t.tellLog(ctx, c)
 			}
 		case <-ctx.Done():
 			return ctx.Err()

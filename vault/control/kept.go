@@ -49,7 +49,21 @@ func (k *keptTime) now(s *fsm.State) (time.Time, bool) {
 		present, _ := k.agreed()
 		k.known = present.Sub(k.time).Abs() <= freshConfirmation
 	}
+	k.catchUp(s.Time().Time())
 	return k.time.Add(k.elapsed() - k.at), k.known
+}
+
+// catchUp repairs a kept time that has missed a pause of the machine. It cannot be earlier than a committed stamp. The log may be ahead
+// after a wrong confirmation, so the median of the clocks bounds the step. A lag of up to maxLeap stays, because leaders stamp by clocks
+// that are that far ahead: following each such stamp would let many small jumps of all clocks add up.
+func (k *keptTime) catchUp(stamp time.Time) {
+	earliest, sure := k.agreed()
+	if stamp.Before(earliest) {
+		earliest = stamp
+	}
+	if at := k.elapsed(); k.known && sure && earliest.Sub(k.time.Add(at-k.at)) > maxLeap {
+		k.time, k.at = earliest.Round(0), at
+	}
 }
 
 // begin takes over a time, if this node has kept none.
@@ -103,9 +117,13 @@ func (t *Clock) tendTime(ctx context.Context) {
 	}
 }
 
-// tellLog has the log tell the time if nothing else did.
-func (t *Clock) tellLog(ctx context.Context) {
-	if s := t.plane.State(); !s.Initialised() || t.plane.Now().Sub(s.Time().Time()) < keepTimeEvery || t.Fit(ctx) != nil {
+// tellLog has the log tell the time if nothing else did. It does so sooner while a node's kept time lags, so that the node can catch up.
+func (t *Clock) tellLog(ctx context.Context, c *comparison) {
+	every := keepTimeEvery
+	if c.lagging {
+		every = maxLeap / 2
+	}
+	if s := t.plane.State(); !s.Initialised() || t.plane.Now().Sub(s.Time().Time()) < every || t.Fit(ctx) != nil {
 		return
 	}
 	if _, err := t.plane.Propose(ctx, fsm.KeepTime{}); err != nil && ctx.Err() == nil {
