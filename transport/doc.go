@@ -18,7 +18,8 @@
 //	an RPC            vault.proto and scripts/generate.sh; its handler in api, and its row in api/methods.go
 //	a request field   vault.proto and its handler
 //	a field of a key  vault.proto and api/convert_key.go; a test names every field that was forgotten
-//	a kind of error   the table of kind; pipeline/errors.go, if a layer below has a sentinel for it; guard.Forbids, if it stops a key
+//	a kind of error   the table of kind; pipeline/errors.go, if a layer below has a sentinel for it; guard.Forbids, if it stops a key;
+//	                  control.Retry, if another node may succeed
 //
 // Programs rely on the numbers and names in vault.proto, and on the kinds of error and their codes.
 package transport

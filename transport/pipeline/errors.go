@@ -12,11 +12,9 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/guard"
-	"github.com/conclave-vault/conclave/vault/identity/oidc"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -28,7 +26,8 @@ func kindOf(c fsm.Code) kind.Kind {
 	return kind.Kind(strings.ToUpper(strings.ReplaceAll(c.String(), " ", "_")))
 }
 
-// sentinels maps errors, most specific first.
+// sentinels maps errors, most specific first. Any other error for which a client should try another node is kind.Unavailable: see
+// control.Retry.
 var sentinels = []struct {
 	err  error
 	kind kind.Kind
@@ -56,32 +55,23 @@ var sentinels = []struct {
 	{control.ErrUninitialised, kind.Uninitialised},
 	{control.ErrCeremony, kind.Ceremony},
 	{control.ErrDisk, kind.Limit},
-	{oidc.ErrProvider, kind.Unavailable}, // another node may reach it
-	{oidc.ErrRelay, kind.Unavailable},
-	{oidc.ErrUserinfo, kind.Unavailable},
-	{guard.ErrNoLease, kind.Unavailable},
-	{guard.ErrNotForwarded, kind.Unavailable},
-	{guard.ErrRulesChanged, kind.Unavailable},
-	{guard.ErrFenced, kind.Unavailable},
-	{guard.ErrUnavailable, kind.Unavailable},
-	{usage.ErrFull, kind.Unavailable},   // this node's; another one may have room
-	{usage.ErrClosed, kind.Unavailable}, // this node is stopping, or its disk failed
-	{fsm.ErrDamaged, kind.Unavailable},  // this node's memory; another node has its own copy
-	{control.ErrLevelTooLow, kind.Unavailable},
-	{control.ErrBehind, kind.Unavailable},
-	{control.ErrUnavailable, kind.Unavailable},
-	{control.ErrNotMember, kind.Unavailable},
-	{control.ErrRemoved, kind.Unavailable},
-	{control.ErrClock, kind.Unavailable}, // another node may lead by then
 	{control.ErrBug, kind.Internal},
-	{control.ErrNotLeader, kind.Unavailable},
-	{hsm.ErrWrappedKey, kind.Unavailable}, // another node may have an intact record, or an HSM that accepts the key
-	{control.ErrOutcomeUnknown, kind.Unavailable},
-	{hsm.ErrHandle, kind.Unavailable}, // the device keeps dropping keys; another node's may not
-	{hsm.ErrDevice, kind.Unavailable}, // this node's; another one's may do it
-	{hsm.ErrClosed, kind.Unavailable}, // this node is stopping; another one may answer
-	{context.DeadlineExceeded, kind.Deadline},
-	{context.Canceled, kind.Deadline},
+}
+
+// kindOfError returns false for an error that no table knows.
+func kindOfError(err error) (kind.Kind, bool) {
+	for _, row := range sentinels {
+		if errors.Is(err, row.err) {
+			return row.kind, true
+		}
+	}
+	switch retry := control.RetryOf(err); {
+	case retry == control.NotNow, retry == control.NotThisKey:
+		return kind.Unavailable, true
+	case retry == control.TimedOut, errors.Is(err, context.Canceled):
+		return kind.Deadline, true
+	}
+	return "", false
 }
 
 // explain is the error table: every error of the layers below becomes one of package kind here and nowhere else. What is not in the table is
@@ -131,11 +121,9 @@ func (d *door) explain(err error) error {
 	case errors.Is(err, policy.ErrRole):
 		meta[kind.MetaTry] = "ask an administrator"
 	}
-	for _, row := range sentinels {
-		if errors.Is(err, row.err) {
-			addFacts(meta, row.kind, err)
-			return kind.New(row.kind, err.Error(), meta)
-		}
+	if k, known := kindOfError(err); known {
+		addFacts(meta, k, err)
+		return kind.New(k, err.Error(), meta)
 	}
 	d.log.Error("a call failed for a reason that callers are not shown", "err", err)
 	return d.failed()

@@ -297,6 +297,18 @@ func TestPendingNamesIndexAndNodes(t *testing.T) {
 	}
 }
 
+func TestNodesAndClientsAgreeOnWhenToTryAnotherNode(t *testing.T) {
+	for name, c := range outcomes {
+		switch c.want.kind {
+		case kind.Unsupported, kind.Deadline: // a node tries another for these, and a client has already had that done for it
+		default:
+			if want := c.want.kind == kind.Unavailable || c.want.kind == kind.Sealed; control.TryAnother(c.err) != want {
+				t.Errorf("%s is %s for a client, and TryAnother says %t", name, c.want.kind, !want)
+			}
+		}
+	}
+}
+
 // TestTheMoreSpecificErrorWins: what two sentinels wrap each other into is told by the one that decides what a person does next.
 func TestTheMoreSpecificErrorWins(t *testing.T) {
 	for name, c := range map[string]struct {

@@ -1,16 +1,12 @@
 package control
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/vault/audit/usage"
 	"github.com/conclave-vault/conclave/vault/guard"
-	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 // Errors of this package. Those of the parts below it (policy, guard, hsm) pass through unchanged.
@@ -78,24 +74,6 @@ type fault struct {
 	Pending *PendingError `cbor:"pending,omitempty"`
 }
 
-// named lists the errors that keep their meaning across nodes. Names are append-only: nodes of two versions talk.
-var named = []struct {
-	name string
-	err  error
-}{
-	{"invalid", ErrInvalid}, {"not-leader", ErrNotLeader}, {"outcome-unknown", ErrOutcomeUnknown}, {"unavailable", ErrUnavailable},
-	{"ceremony", ErrCeremony}, {"no-ceremony", ErrNoCeremony}, {"share", ErrShare}, {"uninitialised", ErrUninitialised}, {"sealed", hsm.ErrSealed},
-	{"unauthenticated", policy.ErrUnauthenticated}, {"denied", policy.ErrDenied}, {"reconnect", policy.ErrReconnect}, {"not-found", guard.ErrNotFound},
-	{"token", ErrToken}, {"clock", ErrClock}, {"deadline", context.DeadlineExceeded}, {"canceled", context.Canceled},
-	{"input", hsm.ErrInput}, {"unsupported", hsm.ErrUnsupported},
-	{"key-state", guard.ErrKeyState}, {"needs-approval", guard.ErrNeedsApproval}, {"no-lease", guard.ErrNoLease}, {"fenced", guard.ErrFenced},
-	{"disk", ErrDisk}, {"bug", ErrBug}, {"material", hsm.ErrMaterial},
-	{"wrapped-key", hsm.ErrWrappedKey}, {"integrity", hsm.ErrIntegrity}, // after the more specific "material", and before "device"
-	{"cannot-ask", guard.ErrUnavailable}, {"import-keys", ErrImportKeys}, {"not-enrolled", ErrNotEnrolled},
-	{"wrong-key", guard.ErrWrongKey}, {"device", hsm.ErrDevice}, {"device-closed", hsm.ErrClosed}, {"dropped", hsm.ErrHandle}, {"usage-full", usage.ErrFull}, {"not-forwarded", guard.ErrNotForwarded},
-	{"state-damaged", fsm.ErrDamaged}, {"level-too-low", ErrLevelTooLow},
-}
-
 // carried is a fault as an error again: its text is the other node's, its identity is the sentinel's.
 type carried struct {
 	sentinel error
@@ -113,16 +91,6 @@ func toFault(err error) *fault {
 	return f
 }
 
-// NameOf returns the identifier by which other nodes and clients know an error's cause, or "".
-func NameOf(err error) string {
-	for _, n := range named {
-		if errors.Is(err, n.err) {
-			return n.name
-		}
-	}
-	return ""
-}
-
 func (f *fault) toError() error {
 	switch {
 	case f.Refused != nil:
@@ -131,7 +99,7 @@ func (f *fault) toError() error {
 		return f.Pending
 	}
 	for _, n := range named {
-		if n.name == f.Name {
+		if n.name != unnamed && n.name == f.Name {
 			return &carried{n.err, f.Message}
 		}
 	}

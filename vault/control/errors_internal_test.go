@@ -46,8 +46,10 @@ func sent(t *testing.T, err error) error {
 }
 
 func TestNamedErrorsKeepTheirMeaningBetweenNodes(t *testing.T) {
-	if len(named) != len(names) {
-		t.Errorf("%d errors have names, this test knows %d", len(named), len(names))
+	for _, n := range named {
+		if _, known := names[n.name]; !known && n.name != unnamed {
+			t.Errorf("this test does not know the name %q", n.name)
+		}
 	}
 	for name, sentinel := range names {
 		t.Run(name, func(t *testing.T) {

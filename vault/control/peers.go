@@ -12,7 +12,6 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
-	"github.com/conclave-vault/conclave/vault/guard"
 )
 
 // Calls between nodes have a kind. Names are append-only: nodes of two versions talk.
@@ -199,17 +198,4 @@ func NoNodeCan(failures []error) error {
 		return fmt.Errorf("no node of this cluster can do that now: %w", errors.Join(failures...))
 	}
 	return fmt.Errorf("no HSM of this cluster supports that: %w", errors.Join(failures...))
-}
-
-// TryAnother: the node cannot, or not now.
-func TryAnother(err error) bool {
-	for _, target := range []error{
-		hsm.ErrUnsupported, hsm.ErrWrappedKey, hsm.ErrIntegrity, hsm.ErrSealed, ErrNotEnrolled, ErrImportKeys, guard.ErrNoLease,
-		guard.ErrUnavailable, ErrUnavailable, context.DeadlineExceeded, fsm.ErrDamaged,
-	} {
-		if errors.Is(err, target) {
-			return true
-		}
-	}
-	return false
 }

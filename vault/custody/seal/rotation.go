@@ -231,8 +231,8 @@ func (p *pass) run(ctx context.Context) error {
 
 func (p *pass) add(ctx context.Context, old hsm.WrappedKey) error {
 	w, err := p.k.cfg.Guard.Rewrap(ctx, old)
-	switch {
-	case control.TryAnother(err) && !errors.Is(err, hsm.ErrUnsupported) && !errors.Is(err, hsm.ErrWrappedKey), ctx.Err() != nil:
+	switch retry := control.RetryOf(err); {
+	case retry == control.NotNow, retry == control.TimedOut, ctx.Err() != nil:
 		return errors.Join(err, ctx.Err())
 	case err != nil:
 		p.skip(old, err)

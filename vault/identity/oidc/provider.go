@@ -20,6 +20,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/textfile"
+	"github.com/conclave-vault/conclave/vault/control"
 )
 
 const (
@@ -36,10 +37,10 @@ const (
 )
 
 // ErrProvider: the provider does not answer, or not as one.
-var ErrProvider = errors.New("the provider's keys cannot be fetched")
+var ErrProvider = control.NodeError("the provider's keys cannot be fetched")
 
 // ErrRelay is the same for a request that a node sends on behalf of a login.
-var ErrRelay = errors.New("the node cannot relay the login")
+var ErrRelay = control.NodeError("the node cannot relay the login")
 
 // algorithms have public keys. A provider's HMAC secret is known to its clients too.
 var algorithms = []jose.SignatureAlgorithm{jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA}

@@ -14,10 +14,11 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/vault/control"
 )
 
 // ErrUserinfo means that a provider's userinfo endpoint did not answer this node.
-var ErrUserinfo = errors.New("the provider's userinfo endpoint cannot be asked")
+var ErrUserinfo = control.NodeError("the provider's userinfo endpoint cannot be asked")
 
 // errBearerRefused means that the endpoint answered, and did not accept the token.
 var errBearerRefused = errors.New("the userinfo endpoint refuses the access token")
