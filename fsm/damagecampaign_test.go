@@ -34,7 +34,7 @@ const (
 // TestOneWrongBitInARecord changes one bit at a time in each kind of record. With -v it prints the counts.
 //
 // A key, a tombstone or the master's record must never reach a file with the wrong bit. Other records may, because only the comparison
-// of replicas checks them. No backup or increment that was written may be refused by a restore.
+// of replicas checks them. No file that was written may be refused by a restore.
 func TestOneWrongBitInARecord(t *testing.T) {
 	t.Parallel()
 	r, counts := seed.Rand(t), map[string]int{}
@@ -51,7 +51,7 @@ func TestOneWrongBitInARecord(t *testing.T) {
 				"increment": trial.run(trial.saveIncrement), "comparison": trial.run(trial.compare),
 			} {
 				counts[fmt.Sprintf("%s, %s: %s", group, step, got)]++
-				leftToComparison := !checked && (got == carried || got == void && step == "snapshot")
+				leftToComparison := !checked && got == carried
 				if got != unchanged && got != reported && !leftToComparison {
 					t.Errorf("kind %d, bit %d, %s: %s", number, trial.seed, step, got)
 				}
@@ -61,7 +61,8 @@ func TestOneWrongBitInARecord(t *testing.T) {
 	for _, what := range slices.Sorted(maps.Keys(counts)) {
 		t.Logf("%6d  %s", counts[what], what)
 	}
-	if counts["keys, tombstones and the master, backup: reported"] == 0 || counts["other records, comparison: reported"] == 0 {
+	if counts["keys, tombstones and the master, backup: reported"] == 0 || counts["other records, comparison: reported"] == 0 ||
+		counts["other records, snapshot: reported"] == 0 {
 		t.Error("no trial has changed a record")
 	}
 }
@@ -117,7 +118,7 @@ func (b bitTrial) run(step func(healthy, damaged *fsm.State) outcome) (got outco
 
 func (b bitTrial) takeSnapshot(healthy, damaged *fsm.State) outcome {
 	var file bytes.Buffer
-	err := damaged.WriteSnapshot(&file)
+	err := damaged.WriteLoadableSnapshot(&file)
 	m := fsm.New()
 	opening := m.Restore(&file)
 	return b.judge(err, opening, m.State(), healthy)

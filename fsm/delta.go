@@ -88,8 +88,8 @@ func (s *State) WriteDelta(w io.Writer, since *Baseline) error {
 		}
 		kept = run{From: kept.From + kept.Count}
 	}
-	check := s.newReadBack()
-	s.visitSummedRecords(&check.digest, func(number byte, sum recordSum, framed func() []byte) {
+	check, digest := s.newReadBack(), newDigester()
+	s.visitSummedRecords(&digest, func(number byte, sum recordSum, framed func() []byte) {
 		at, had := since.positions[sum]
 		// Decode the records to check that a restore would accept them. Unchanged use records and ordinary requests are skipped, because
 		// they were decoded when the full backup was checked. The other kinds, apart from keys, have few records. They are decoded even if
@@ -109,7 +109,7 @@ func (s *State) WriteDelta(w io.Writer, since *Baseline) error {
 			_, _ = out.Write(framed())
 		}
 	})
-	if err := check.finish(); err != nil {
+	if err := check.finishWithDigest(&digest); err != nil {
 		return err
 	}
 	endRun()

@@ -5,15 +5,28 @@ import (
 	"io"
 )
 
-// WriteCheckedSnapshot writes a snapshot as WriteSnapshot does, and verifies it while writing. It is meant for backups, which are not read
-// until they are needed. It fails with ErrDamaged if a restore would refuse the written bytes, or would get a different Digest from them.
-// The caller must then discard those bytes.
-func (s *State) WriteCheckedSnapshot(w io.Writer) error {
+// WriteLoadableSnapshot writes a snapshot as WriteSnapshot does, and verifies it while writing. It fails with ErrDamaged if a restore would
+// refuse the written bytes. The caller must then discard those bytes.
+func (s *State) WriteLoadableSnapshot(w io.Writer) error {
 	r := s.newReadBack()
-	if err := s.writeSnapshot(w, r.read); err != nil {
+	if err := s.writeSnapshot(w, r.decode); err != nil {
 		return err
 	}
 	return r.finish()
+}
+
+// WriteCheckedSnapshot is WriteLoadableSnapshot for a backup, whose manifest states the Digest. It also fails if the written bytes have
+// another one. Raft's snapshots do without that, because Digest remembers a hash for every key.
+func (s *State) WriteCheckedSnapshot(w io.Writer) error {
+	r, digest := s.newReadBack(), newDigester()
+	err := s.writeSnapshot(w, func(framed []byte) {
+		digest.add(framed)
+		r.decode(framed)
+	})
+	if err != nil {
+		return err
+	}
+	return r.finishWithDigest(&digest)
 }
 
 // readBack verifies a snapshot while it is being written, by passing each record to the code that restores snapshots. Some kinds of record
@@ -21,7 +34,6 @@ func (s *State) WriteCheckedSnapshot(w io.Writer) error {
 // and tombstones at all, because their checksums already show whether they are intact.
 type readBack struct {
 	source *State
-	digest digester
 	into   *restoration
 }
 
@@ -31,15 +43,10 @@ func (s *State) newReadBack() *readBack {
 	// Keys are not restored, but other records refer to them, so the restored state borrows the source's tables of keys. Sharing these
 	// tables is safe, because they are only read.
 	into.state.keys, into.state.byName, into.state.names, into.state.tombstones = s.keys, s.byName, s.names, s.tombstones
-	return &readBack{source: s, digest: newDigester(), into: into}
+	return &readBack{source: s, into: into}
 }
 
-// read adds a record to the digest and decodes it. Records must arrive in the order of a snapshot.
-func (r *readBack) read(framed []byte) {
-	r.digest.add(framed)
-	r.decode(framed)
-}
-
+// decode takes the records in the order of a snapshot.
 func (r *readBack) decode(framed []byte) {
 	number, record := framed[frameSize], framed[frameSize+1:]
 	if number == keyKind || number == tombstoneKind {
@@ -67,8 +74,29 @@ func (r *readBack) finish() error {
 	if _, err := r.into.finish(); err != nil {
 		r.noteRefusal("the records", err)
 	}
-	r.source.checkDigest(&r.digest)
 	return r.source.Damage()
+}
+
+// finishWithDigest also compares the digest of the encoded records with the state's.
+func (r *readBack) finishWithDigest(encoded *digester) error {
+	if err := r.finish(); err != nil {
+		return err
+	}
+	r.source.checkDigest(encoded)
+	return r.source.Damage()
+}
+
+// notKeptByReadBack makes a readBack decode the records of a large kind without keeping them. No other record may refer to that kind,
+// and a restore must check nothing but its form and its order.
+func notKeptByReadBack[V any](k kind) kind {
+	restore, decodeOnly := k.read, reading(nil, func(*restoration, *V) error { return nil })
+	k.read = func(s *restoration, record []byte) error {
+		if s.checksOnly {
+			return decodeOnly(s, record)
+		}
+		return restore(s, record)
+	}
+	return k
 }
 
 func (r *readBack) noteRefusal(what string, err error) {

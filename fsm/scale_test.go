@@ -311,7 +311,7 @@ func writeFile(b *testing.B, s *fsm.State, path string) (mib float64) {
 		b.Fatal(err)
 	}
 	defer f.Close()
-	if err := s.WriteSnapshot(f); err != nil {
+	if err := s.WriteLoadableSnapshot(f); err != nil {
 		b.Fatal(err)
 	}
 	at, err := f.Seek(0, io.SeekCurrent)

@@ -140,7 +140,8 @@ func init() { // not in the declaration: reading an object leads back to the lis
 		table(22, func(s *State) *sorted[uint64, *heldBarrier] { return &s.held }, func(b *heldBarrier) uint64 { return b.Index }, nil),
 		table(23, func(s *State) *sorted[string, *formerSubject] { return &s.former }, func(f *formerSubject) string { return f.Subject }, nil),
 		table(30, func(s *State) *sorted[KeyName, *Issuer] { return &s.issuers }, func(i *Issuer) KeyName { return i.Key }, nil),
-		table(31, func(s *State) *sorted[string, *Issued] { return &s.issued }, (*Issued).ID, (*restoration).restoreIssued),
+		notKeptByReadBack[Issued](
+			table(31, func(s *State) *sorted[string, *Issued] { return &s.issued }, (*Issued).ID, (*restoration).restoreIssued)),
 		table(54, func(s *State) *sorted[KeyName, *Wallet] { return &s.wallets }, (*Wallet).id, (*restoration).restoreWallet),
 		table(55, func(s *State) *sorted[string, *spend] { return &s.spends }, (*spend).id, (*restoration).restoreSpend),
 		table(56, func(s *State) *sorted[string, *withdrawal] { return &s.withdrawals }, (*withdrawal).id, (*restoration).restoreWithdrawal),

@@ -286,7 +286,7 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	if err != nil {
 		s.fatal(fmt.Errorf("making the lifecycle log durable: %w", err))
 	} else {
-		err = s.state.WriteSnapshot(sink)
+		err = s.state.WriteLoadableSnapshot(sink)
 	}
 	if errors.Is(err, fsm.ErrDamaged) {
 		err = errDamaged

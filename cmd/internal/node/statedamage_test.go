@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/conclave-vault/conclave/cluster"
 	"github.com/conclave-vault/conclave/cmd/internal/node/config"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
@@ -74,6 +76,44 @@ func TestARestartRepairsADamagedRecordAndFinishesTheErasure(t *testing.T) {
 			time.Sleep(time.Second) // of the bubble's clock
 			return !repaired.raises(alert.StateDamaged)() && !slices.Equal(saved(), good)
 		})
+	})
+}
+
+// No checksum covers a class, and a snapshot with a text that is not UTF-8 would stop every node that loads it.
+func TestOneWrongBitInATextCostsNoQuorum(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		w.files = true
+		w.tune = func(c *cluster.Config) { c.SnapshotThreshold, c.TrailingLogs, c.SnapshotInterval = 8, 4, time.Second }
+		first := w.unsealed(3)
+		class := standard(first)
+		class.Name, class.Description = "cards", "reviewed every quarter"
+		_, _, err := first.vault.Classes.Create(w.ctx(), w.admin, request(), class)
+		w.must(err)
+		time.Sleep(10 * time.Second) // of the bubble's clock, so that every node has a good snapshot
+		damaged, absent := w.leader(), w.followers()[0].id
+		w.stop(absent)
+		synctest.Wait()
+		w.damagedOnPurpose = true
+		*unsafe.StringData(damaged.replica.State().Classes().Record("cards").Description) ^= 0x80
+		for i := range 30 {
+			w.create(damaged, fsm.KeyName(fmt.Sprintf("key-%d", i)), hsm.Ed25519)
+		}
+		w.within(time.Minute, "the leader raises the alert", damaged.raises(alert.StateDamaged))
+
+		w.start(absent)
+		w.serving(3)
+		w.stop(damaged.id)
+		w.start(damaged.id)
+		w.serving(3)
+		for _, p := range w.live() {
+			if s := p.replica.State(); s.Damage() != nil || s.Classes().Record("cards").Description != class.Description {
+				t.Errorf("node %s has the description %q: %v", p.id, s.Classes().Record("cards").Description, s.Damage())
+			}
+		}
 	})
 }
 
