@@ -49,8 +49,8 @@ applications, it goes to the first level that does. If the command is interrupte
 
 Every node must respond and support the level. This cannot be undone: an older release cannot read what the new level writes.
 
-The command also names the versions whose sign-offs a raise has withdrawn, for as long as they are kept, and those whose destruction
-it has postponed. From level 7, it names the HMAC keys that a built-in class may have rotated.`,
+The command names the versions whose sign-offs a raise has withdrawn, for as long as they are kept, and those whose destruction
+it has postponed. It also names the HMAC keys that a built-in class may have rotated.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
 			req := &vaultpb.RaiseFeatureLevelRequest{RequestId: e.Flags.RequestID}
