@@ -1,7 +1,6 @@
 package backups
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,7 +54,7 @@ backup verify.`,
 			if info, err := os.Stat(args[0]); err == nil && !info.Mode().IsRegular() {
 				return checkCurrent(last) // a device or a pipe gives nothing back
 			}
-			return cmp.Or(verifySaved(env, args[0]), checkCurrent(last))
+			return verifySaved(env, args[0])
 		},
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/recovery/narrate"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
+	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 )
@@ -139,7 +140,10 @@ func verifySaved(env *cli.Env, path string) error {
 			env.Say("warning: %s does not belong to this backup, but a restore would read it: move it away", other)
 		}
 	}
-	return v.print(env, m)
+	if err := v.print(env, m); err != nil || !v.Alone {
+		return err
+	}
+	return client.ErrBackupWithoutLeader
 }
 
 // spooled copies a stream to a temporary file, because a backup is read from its end.
