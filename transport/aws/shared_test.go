@@ -201,8 +201,8 @@ func TestEveryProtocolReadsAnyPairsThatAGrantAllows(t *testing.T) {
 			}
 		}
 	}
-	if _, err := all["Vault"]("decrypt", seal("Vault", own), own); err == nil {
-		t.Error("the grant was judged by an encryption_context that Vault's ciphertexts ignore")
+	if _, err := all["Vault"]("encrypt", []byte("hello"), own); err == nil || !strings.Contains(err.Error(), "binds nothing") {
+		t.Errorf("Vault's API encrypts with an encryption_context that it would ignore: %v", err)
 	}
 	_, err := f.poster()("/v1/transit/decrypt/k", object{"ciphertext": allowed, "encryption_context": own, "context": "YQ=="})
 	if err == nil || !strings.Contains(err.Error(), "the whole context") {
