@@ -186,19 +186,80 @@ func (c *Ceremony) undo(x *execution) {
 // Exposure says who can open the master without as many custodians in force as the threshold: every such way, in one line. Empty: nobody is known to.
 // What held for the former master is told until its rotation is done, unless the new one is exposed too.
 func (cs Ceremonies) Exposure() string {
-	now, r := cs.exposure(), cs.state.Rotation()
-	if now == "" && r.Step(cs.state) != StepDone && r.Exposure != "" {
-		return "of the former master, which is not erased yet: " + r.Exposure
+	now := joinWays(cs.exposure(), cs.sharesOutside(cs.state.cluster.MasterGeneration))
+	if r := cs.state.Rotation(); now == "" && r.Step(cs.state) != StepDone {
+		if former := joinWays(r.Exposure, cs.sharesOutside(r.From)); former != "" {
+			return "of the former master, which is not erased yet: " + former
+		}
 	}
 	return now
 }
 
+func joinWays(ways ...string) string {
+	return strings.Join(slices.DeleteFunc(ways, func(way string) bool { return way == "" }), "; ")
+}
+
+// sharesOutside is SharesOutside for the last roster of a generation. It follows from the rosters, so it holds at every feature level.
+func (cs Ceremonies) sharesOutside(generation uint32) string {
+	for _, r := range slices.Backward(cs.state.rosters) {
+		if max(r.Generation, 1) == generation {
+			return SharesOutside(cs.state.rosters, r)
+		}
+	}
+	return ""
+}
+
+// SharesOutside says which identities were once dealt a threshold of shares of a roster's master key, and are not in that roster.
+// It is empty if there are too few of them. Shares of different dealings cannot be combined, so each earlier roster counts alone.
+func SharesOutside(chain []Roster, of Roster) string {
+	for _, r := range chain {
+		if max(r.Generation, 1) != max(of.Generation, 1) {
+			continue
+		}
+		if out := r.CustodiansNotIn(of); len(out) >= int(r.Threshold) {
+			return fmt.Sprintf("the former identity files of %s can still recover the master key together", strings.Join(out, ", "))
+		}
+	}
+	return ""
+}
+
+// CustodiansNotIn returns the names of the custodians whose identities another roster does not have.
+func (r Roster) CustodiansNotIn(other Roster) (names []string) {
+	for _, who := range r.Custodians {
+		if !slices.ContainsFunc(other.Custodians, who.Equal) {
+			names = append(names, string(who.Name))
+		}
+	}
+	return names
+}
+
+// couldHaveMaster reports whether custodians have signed a roster that lets this node have the master key in force. The node's own
+// report of an unseal does not decide, because an attacker could have withheld it.
+func (s *State) couldHaveMaster(n Node) bool {
+	return slices.ContainsFunc(s.rosters, func(r Roster) bool {
+		return max(r.Generation, 1) == s.cluster.MasterGeneration && slices.ContainsFunc(r.Nodes, n.RosterNode().Equal)
+	})
+}
+
+// noteStolenMaster records that a stolen node could have the master key in force.
+func (x *execution) noteStolenMaster(id NodeID) {
+	if m, exists := x.state.Master(); exists && x.state.FeatureLevel() >= stolenMasterLevel {
+		m.Stolen = id
+		x.state.master = &m
+	}
+}
+
+// exposure has the ways that a rotation stores. Its text for a state of a released feature level must not change.
 func (cs Ceremonies) exposure() string {
 	roster, _ := cs.state.Roster()
 	m, _ := cs.state.Master()
 	var ways []string
 	if m.Copied != "" {
 		ways = append(ways, fmt.Sprintf("a second process got the master of node %s while that ran: somebody has a copy of its disk and its PIN (conclave help machine-stolen)", m.Copied))
+	}
+	if m.Stolen != "" {
+		ways = append(ways, fmt.Sprintf("node %s was removed as stolen, and may have had the master key (conclave help machine-stolen)",
+			m.Stolen))
 	}
 	for _, u := range m.Undone {
 		var names []CustodianName

@@ -181,6 +181,9 @@ type Master struct {
 	// Of a post-quantum master: since when no new key is wrapped under a classical one, and the custodians' recipients in the roster's order.
 	PostQuantumSince Time     `cbor:"12,keyasint,omitempty" level:"3"`
 	Recipients       []string `cbor:"13,keyasint,omitempty" level:"3"`
+
+	// Stolen is the last node that could have had this master and was removed as stolen.
+	Stolen NodeID `cbor:"14,keyasint,omitempty" level:"7"`
 }
 
 // Undone is a change that was aborted after its shares had been dealt. Those shares open the master all the same.

@@ -121,7 +121,7 @@ func (c Ceremony) putInForce(x *execution) {
 	action := Action("master.activate")
 	switch c.Purpose {
 	case PurposeCustodians:
-		action, m.Copied = "master.reshare", before.Copied
+		action, m.Copied, m.Stolen = "master.reshare", before.Copied, before.Stolen
 		if r := m.Rotation; r != nil && r.Retired == 0 { // the backup that retires the former master must open with these shares
 			next := *r
 			next.Last, m.Rotation = x.index, &next

@@ -488,3 +488,73 @@ func TestAProcessThatOutlivesItsRestartKeyExposesTheMaster(t *testing.T) {
 		t.Errorf("%q", said)
 	}
 }
+
+// finishRotation takes a rotation from generation 1 to its end, and requires the exposure until the last receipt.
+func (s *stage) finishRotation(exposure string) {
+	s.t.Helper()
+	s.must(s.opens("n1", 2, true))
+	s.must(s.opens("n3", 2, true))
+	s.must(rewrap("n1", 2))
+	s.must(fsm.RetireMaster{Generation: 1, Backup: [32]byte{1}, Index: s.index})
+	for _, n := range s.m.State().Nodes() {
+		s.wantExposure("of the former master, which is not erased yet: " + exposure)
+		s.must(fsm.RecordRetirement{Node: n.ID, Boot: "boot", Generation: 1, Erasure: fsm.ErasureState})
+	}
+	s.wantExposure("")
+}
+
+// wantExposure requires an exposure that begins with a text, or none if the text is empty.
+func (s *stage) wantExposure(begins string) {
+	s.t.Helper()
+	if said := s.m.State().Ceremonies().Exposure(); !strings.HasPrefix(said, begins) || begins == "" && said != "" {
+		s.t.Errorf("the exposure is %q, want %q", said, begins)
+	}
+}
+
+func TestAThresholdOfFormerCustodiansExposesTheMaster(t *testing.T) {
+	const exposure = "the former identity files of bo, cy"
+	s := openCluster(t)
+	s.redeal(s.change(false, 2, "ada", "bo", "di"))
+	s.wantExposure("")
+	s.redeal(s.change(false, 2, "ada", "cy", "di")) // cy is back with the same file
+	s.wantExposure("")
+	s.redeal(s.change(false, 3, "ada", "di", "ed")) // the old shares keep their threshold
+	s.wantExposure(exposure)
+	s.redeal(s.change(true, 2, "ada", "di"))
+	if stored := s.m.State().Rotation().Exposure; stored != "" {
+		t.Errorf("an earlier release would not store %q", stored)
+	}
+	s.finishRotation(exposure)
+}
+
+func TestCustodiansWhoLeaveInARotationExposeNothing(t *testing.T) {
+	s := openCluster(t)
+	s.redeal(s.change(true, 2, "ada", "di"))
+	s.wantExposure("")
+}
+
+func TestAStolenNodeExposesTheMasterUntilItIsRotated(t *testing.T) {
+	const exposure = "node n2 was removed as stolen"
+	s := openCluster(t)
+	s.raiseTo(7)
+	s.admit(node("n4"))
+	s.must(fsm.RemoveNode{Node: "n4", Stolen: true, Reason: "taken before the custodians admitted it"})
+	s.wantExposure("")
+	s.must(fsm.RemoveNode{Node: "n2", Stolen: true, Reason: "taken"})
+	s.wantExposure(exposure)
+	s.redeal(s.change(false, 2, "ada", "bo"))
+	s.wantExposure(exposure)
+	s.redeal(s.change(true, 2, "ada", "bo"))
+	s.finishRotation(exposure)
+}
+
+func TestAStolenNodeIsRecordedFromLevel7AndSurvivesARestore(t *testing.T) {
+	for level, exposure := range map[uint32]string{6: "", 7: "node n3 was removed as stolen"} {
+		l := afterBackup(t)
+		l.raiseTo(level)
+		l.restored.raiseTo(level)
+		l.order(fsm.RemoveNode{Node: "n3", Stolen: true, Reason: "taken"})
+		l.wantExposure(exposure)
+		l.restored.wantExposure(exposure)
+	}
+}

@@ -197,6 +197,9 @@ func (c RemoveNode) apply(x *execution) error {
 	}
 	if c.Stolen {
 		detail, x.state.cluster.Authority.Outlived = stolen, x.index
+		if x.state.couldHaveMaster(n) {
+			x.noteStolenMaster(n.ID)
+		}
 	}
 	from := x.state.Standing(n)
 	if n.DrainedAt == 0 {
@@ -223,6 +226,7 @@ func (c RemoveNode) replay(r *restore) Taken {
 	}
 	taken := r.outliveAuthority(Event{Subject: nodeSubject(c.Node), To: StandingRemoving.String(), Reason: c.Reason, Detail: stolen})
 	c.revokeSeenTokens(r.execution)
+	r.noteStolenMaster(c.Node) // the node may have been admitted after the backup, so the backup's rosters cannot rule it out
 	return taken
 }
 

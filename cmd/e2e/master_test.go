@@ -157,7 +157,10 @@ func (l life) changesCustodians() {
 	l.together(next(change), next(change), next(change))
 	l.admin.ok(l, append(next("ceremony forget"), "--backups-replaced")...)
 	comes("bob", "new/bob.identity", "bob-new")
-	l.together(next(change), append(strings.Fields(change), l.as("alice")...), append(strings.Fields(change), l.as("dave")...))
+	newFile := next(change) // bob's old file and carol's would make a threshold
+	l.admin.refuses(l, 1, "conclave ceremony rotate-master", newFile...)
+	l.together(swap(newFile, "change-custodians", "rotate-master"),
+		append([]string{"ceremony", "rotate-master"}, l.as("alice")...), append([]string{"ceremony", "rotate-master"}, l.as("dave")...))
 	l.admin.ok(l, append(next("custodian passphrase"), "--new-passphrase-file", filepath.Join(l.secrets, "carol.pass"))...)
 	if o := l.admin.ok(l, next("ceremony drill")...); o.has("dave") != nil {
 		l.Error(o)

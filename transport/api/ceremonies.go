@@ -135,7 +135,7 @@ func (s ceremoniesServer) StartChange(ctx context.Context, r *vaultpb.StartChang
 		return ceremonyReply(s.vault.Seal.StartChange(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.StartChange{
 			Custodians: each(r.GetCustodians(), rosters.Custodian), Threshold: r.GetThreshold(), NewMaster: r.GetNewMaster(), Reason: r.GetReason(), TTL: duration(r.GetTtl()),
 			Exception: r.GetException(),
-		}))
+		}, r.GetAcceptExposedMaster()))
 	})
 }
 

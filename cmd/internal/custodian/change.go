@@ -29,7 +29,13 @@ type Change struct {
 	Threshold uint32 // 0: as it is
 	TTL       time.Duration
 	Exception string // see fsm.Roster
+	// AcceptExposed starts a change even if former custodians can then recover the master key. That is needed while a rotation is
+	// stalled or impossible.
+	AcceptExposed bool
 }
+
+// ErrExposesMaster refuses to start a change after which former custodians hold a threshold of shares.
+var ErrExposesMaster = errors.New("this change needs a new master key")
 
 func (c Change) purpose() fsm.Purpose {
 	if c.NewMaster {
@@ -71,7 +77,6 @@ func (c Change) leadsTo(before fsm.Roster, shown fsm.Ceremony) bool {
 // Changed is where a change stands when this program has done its part.
 type Changed struct {
 	Ceremony *vaultpb.Ceremony
-	Chain    []fsm.Roster      // up to the roster in force
 	Waiting  string            // for whom, while it is open
 	Rotation *vaultpb.Rotation // of a new master that is in force
 }
@@ -102,7 +107,7 @@ func ChangeShares(ctx context.Context, dial Dialer, holders []*Holder, change Ch
 	if shown, err = f.run(ctx, shown); err != nil {
 		return Changed{}, err
 	}
-	out := Changed{Ceremony: shown, Chain: f.before.chain, Waiting: f.missing(CeremonyOf(shown))}
+	out := Changed{Ceremony: shown, Waiting: f.missing(CeremonyOf(shown))}
 	if shown.GetPhase() != string(fsm.PhaseDone) || len(f.participants) == 0 {
 		return out, nil
 	}
@@ -277,9 +282,14 @@ func (f *changeFlow) start(ctx context.Context) (*vaultpb.Ceremony, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The node refuses this too, but the custodian's program relies only on the rosters that it has verified.
+	next := f.before.current().Next(fsm.StartChange{Custodians: all, NewMaster: f.change.NewMaster}, f.before.stays)
+	if outside := fsm.SharesOutside(f.before.chain, next); outside != "" && !f.change.AcceptExposed {
+		return nil, fmt.Errorf("%w, because otherwise %s, and so open every new backup", ErrExposesMaster, outside)
+	}
 	in := &vaultpb.StartChangeRequest{
 		RequestId: newRequestID(), Threshold: threshold, Custodians: each(all, rosters.CustodianMessage), NewMaster: f.change.NewMaster, Reason: f.change.Reason, Ttl: durationpb.New(f.change.TTL),
-		Exception: f.change.Exception,
+		Exception: f.change.Exception, AcceptExposedMaster: f.change.AcceptExposed,
 	}
 	reply, err := persist(ctx, f.talk, f.api.StartChange, in)
 	if err != nil {
@@ -350,7 +360,7 @@ func describeChange(s *standing, c fsm.Ceremony, come string) string {
 	}
 	fmt.Fprintf(&b, "  Reason: %.200s\n  Until now: %s; %d are needed\n  From now on: %s; %d are needed\n", quote.Line(c.Motive),
 		CustodianNames(before), before.Threshold, CustodianNames(next), next.Threshold)
-	if gone := others(before, next); len(gone) > 0 {
+	if gone := before.CustodiansNotIn(next); len(gone) > 0 {
 		fmt.Fprintf(&b, "  These current identity files get no new share: %s\n", strings.Join(gone, ", "))
 	}
 	if strings.TrimSpace(come) != "" {
@@ -360,31 +370,10 @@ func describeChange(s *standing, c fsm.Ceremony, come string) string {
 	if int(next.Threshold) == len(next.Custodians) {
 		b.WriteString("  Warning: if one identity file is then lost, every key is lost permanently.\n")
 	}
-	if out := SharesOutside(s.chain, next); out != "" {
-		fmt.Fprintf(&b, "  Warning: %s\n", out)
+	if out := fsm.SharesOutside(s.chain, next); out != "" {
+		fmt.Fprintf(&b, "  Warning: %s, and so open every new backup.\n", out)
 	}
 	return b.String() + "  Words:" + WordsOf(next)
-}
-
-// others are the custodians of one roster whose identities another does not have.
-func others(of, in fsm.Roster) (names []string) {
-	for _, who := range of.Custodians {
-		if !slices.ContainsFunc(in.Custodians, who.Equal) {
-			names = append(names, string(who.Name))
-		}
-	}
-	return names
-}
-
-// SharesOutside warns if identities that are out of the next roster were once dealt enough shares of its master; empty if they were not.
-func SharesOutside(chain []fsm.Roster, next fsm.Roster) string {
-	for _, r := range chain {
-		if out := others(r, next); max(r.Generation, 1) == next.Generation && len(out) >= int(r.Threshold) {
-			return fmt.Sprintf("together, the old identity files of %s can still recover the master key. To prevent that, rotate it: "+
-				"conclave ceremony rotate-master", strings.Join(out, ", "))
-		}
-	}
-	return ""
 }
 
 // consent signs the next roster as a present custodian, and gives his share to the dealing node.
@@ -426,7 +415,6 @@ func (f *changeFlow) afterwards(ctx context.Context, out *Changed) error {
 		}
 		holders = append(holders, p.Holder)
 	}
-	out.Chain = s.chain
 	f.say.sayf("the new shares are in force")
 	if !f.change.NewMaster {
 		return nil

@@ -14,8 +14,11 @@ import (
 )
 
 // StartChange opens a ceremony that changes the custodians or rotates the master, with this node as the dealing one. Of cmd the client has said custodians,
-// threshold, whether the master is new, reason and time to live.
-func (k *Keeper) StartChange(ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.StartChange) (fsm.Ceremony, uint64, error) {
+// threshold, whether the master is new, reason and time to live. Unless acceptExposed is set, it refuses a change after which former
+// custodians can recover the master key.
+func (k *Keeper) StartChange(
+	ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.StartChange, acceptExposed bool,
+) (fsm.Ceremony, uint64, error) {
 	s, err := k.plane.CurrentFor(ctx, c, fsm.ActionOf(cmd), k.plane.State().Concerned(cmd))
 	if err != nil {
 		return fsm.Ceremony{}, 0, err
@@ -26,6 +29,12 @@ func (k *Keeper) StartChange(ctx context.Context, c policy.Principal, id fsm.Req
 	for _, who := range cmd.Custodians { // the state machine parses no keys
 		if err := ceremony.CheckCustodian(who); err != nil {
 			return fsm.Ceremony{}, 0, fmt.Errorf("%w: %w", control.ErrInvalid, err)
+		}
+	}
+	if current, convened := s.Roster(); convened && !acceptExposed {
+		if outside := fsm.SharesOutside(s.Rosters(), current.Next(cmd, s.GetsShares)); outside != "" {
+			return fsm.Ceremony{}, 0, fmt.Errorf("%w: after this change, %s; make the same change with conclave ceremony rotate-master",
+				control.ErrCeremony, outside)
 		}
 	}
 	return k.startDealing(ctx, c, id, cmd, func(d opening) fsm.Command {

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/transport/rosters"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 	"github.com/conclave-vault/conclave/vault/vaulttest"
@@ -119,19 +120,73 @@ func TestItSaysWhenOnlyANewMasterHelps(t *testing.T) {
 		warned bool
 	}{
 		{custodian.Change{Remove: []string{"dave"}}, false},
-		{custodian.Change{Remove: []string{"carol"}}, true}, // both have shares of the genesis
+		{custodian.Change{Remove: []string{"carol"}, AcceptExposed: true}, true}, // both have shares of the genesis
 		{custodian.Change{NewMaster: true}, false},
 	} {
 		o, asked := noWait(), ""
 		o.Confirm = func(_ context.Context, question string) error { asked = question; return nil }
 		step.change.Reason = "the same words"
-		if done, err := c.changes(t, step.change, custodian.Options{Confirm: o.Confirm, Pause: o.Pause},
-			p.holders[:max(2, 3-i)]...); err != nil || len(done.Chain) != i+2 {
-			t.Fatalf("change %d: %d rosters, %v", i, len(done.Chain), err)
+		if _, err := c.changes(t, step.change, custodian.Options{Confirm: o.Confirm, Pause: o.Pause},
+			p.holders[:max(2, 3-i)]...); err != nil || len(c.state().Rosters()) != i+2 {
+			t.Fatalf("change %d: %d rosters, %v", i, len(c.state().Rosters()), err)
 		}
 		if strings.Contains(asked, "carol, dave can still recover the master") != step.warned || rows(asked) > 23 {
 			t.Errorf("change %d:\n%s", i, asked)
 		}
+	}
+}
+
+func TestAThresholdOfSharesDoesNotLeaveByAccident(t *testing.T) {
+	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob", "carol", "dave")
+	hold(t, c, 2, p)
+	e := &terminal{t: t, cluster: c}
+	staying := []string{"--identity", p.paths["alice"], "--identity", p.paths["bob"]}
+	change := func(flags ...string) []string {
+		return slices.Concat([]string{"ceremony", "change-custodians"}, flags, staying)
+	}
+	e.must(change("--reason", "left", "--remove", "dave", "--identity", p.paths["carol"])...)
+
+	second := change("--reason", "left", "--remove", "carol", "--ttl", "2h")
+	err := e.run(second...)
+	if err == nil || !strings.Contains(err.Error(), "carol, dave") || !strings.Contains(err.Error(), "--accept-exposed-master") {
+		t.Fatalf("the second departure: %v", err)
+	}
+	roster, _ := c.state().Roster()
+	direct := &vaultpb.StartChangeRequest{RequestId: string(vaulttest.Request()), Reason: "left", Threshold: 2}
+	for _, who := range roster.Custodians[:2] {
+		direct.Custodians = append(direct.Custodians, rosters.CustodianMessage(who))
+	}
+	if _, err := c.as(t, p.holders[0]).StartChange(within(t), direct); err == nil || !strings.Contains(err.Error(), "rotate-master") {
+		t.Errorf("a program that does not check: %v", err)
+	}
+	if _, open := c.state().Ceremonies().Open(fsm.PurposeCustodians); open {
+		t.Fatal("a refused change is open")
+	}
+
+	_, advised, _ := strings.Cut(kind.Metadata(err)[kind.MetaTry], "conclave ")
+	if !strings.HasPrefix(advised, "ceremony rotate-master ") || !strings.Contains(advised, "--ttl 2h") {
+		t.Fatalf("the advice is %q", advised)
+	}
+	e.must(strings.Fields(advised)...)
+	roster, _ = c.state().Roster()
+	if exposure := c.state().Ceremonies().Exposure(); roster.Generation != 2 || len(roster.Custodians) != 2 || exposure != "" {
+		t.Errorf("generation %d for %s: %q", roster.Generation, custodian.CustodianNames(roster), exposure)
+	}
+}
+
+func TestAnAcceptedExposureIsShownAndReported(t *testing.T) {
+	c, p := newCluster(t, "n1"), newPeople(t, "alice", "bob", "carol", "dave")
+	hold(t, c, 2, p)
+	e := &terminal{t: t, cluster: c}
+	e.must("ceremony", "change-custodians", "--reason", "left", "--remove", "carol,dave", "--accept-exposed-master", "--no-wait",
+		"--identity", p.paths["alice"])
+	s := &screen{}
+	if _, err := c.changes(t, custodian.Change{}, s.options(), p.open(t, "alice"), p.open(t, "bob")); err != nil {
+		t.Fatalf("a ceremony that has begun: %v", err)
+	}
+	s.shows(t, "carol, dave can still recover the master")
+	if exposure := c.state().Ceremonies().Exposure(); !strings.Contains(exposure, "carol, dave") {
+		t.Errorf("the exposure is %q", exposure)
 	}
 }
 

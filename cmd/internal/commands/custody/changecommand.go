@@ -2,9 +2,11 @@ package custody
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/custodian"
@@ -12,6 +14,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
@@ -26,8 +29,9 @@ func changeCustodiansCommand(env Env) *cobra.Command {
 	return changeCommand(env, custodian.Change{}, &cobra.Command{
 		Use:   "change-custodians [--reason TEXT --add CARD… --remove NAME… --threshold K] --identity FILE…",
 		Short: "Change the custodians or the threshold, keeping the same master key",
-		Long: "Deal new shares of the same master key. Old and new shares cannot be combined. However, anyone who collects as many old " +
-			"shares as the old threshold can still recover the master key. If that could happen, use rotate-master instead." +
+		Long: "Deal new shares of the same master key. Old and new shares cannot be combined, but a threshold of old shares can " +
+			"still recover the master key. The command therefore refuses a change after which former identity files hold that many. " +
+			"Use rotate-master for such a change, and also if old shares may have been stolen." +
 			changeHelp + "custodians",
 	})
 }
@@ -68,6 +72,10 @@ func changeCommand(env Env, change custodian.Change, cmd *cobra.Command) *cobra.
 			return dialAs(cmd.Context(), env, []*custodian.Holder{h})
 		}
 		done, err := custodian.ChangeShares(cmd.Context(), dial, holders, change, o, progress(env))
+		if errors.Is(err, custodian.ErrExposesMaster) {
+			return kind.New(kind.Ceremony, err.Error()+". If you cannot rotate the master key now, accept that with --accept-exposed-master",
+				map[string]string{kind.MetaTry: asRotation(cmd)})
+		}
 		if err != nil {
 			return err
 		}
@@ -78,10 +86,37 @@ func changeCommand(env Env, change custodian.Change, cmd *cobra.Command) *cobra.
 	listflag.Var(cmd.Flags(), &change.Remove, "remove", "`names` of custodians who get no new share")
 	cmd.Flags().Uint32Var(&change.Threshold, "threshold", 0, "new number of custodians needed to unseal (default: unchanged)")
 	cmd.Flags().DurationVar(&change.TTL, "ttl", 0, "how long the ceremony stays open (0: 1 hour; at most 24h)")
+	if !change.NewMaster {
+		cmd.Flags().BoolVar(&change.AcceptExposed, "accept-exposed-master", false,
+			"start the change even if former custodians can then recover the master key, and open every backup until it is rotated")
+	}
 	registerDealing(cmd, &o, &change.Exception)
 	cmd.Flags().StringVar(&o.Ceremony, "ceremony", "", "`id` or id prefix of the ceremony, if several are open")
 	f.register(cmd)
 	return cmd
+}
+
+// asRotation returns the command line of a change of custodians, with rotate-master in its place.
+func asRotation(cmd *cobra.Command) string {
+	line := suggest.Args("conclave ceremony rotate-master")
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		values := []string{f.Value.String()}
+		if list, isList := f.Value.(pflag.SliceValue); isList {
+			values = list.GetSlice()
+		}
+		for _, value := range values {
+			switch name := "--" + f.Name; {
+			case f.Name == "roster" || f.Name == "accept-exposed-master": // a rotation has other words, and no such flag
+			case f.NoOptDefVal == "":
+				line = line.With("%s %s", suggest.Words(name), value)
+			case value == f.NoOptDefVal:
+				line = line.With("%s", suggest.Words(name))
+			default:
+				line = line.With("%s", suggest.Words(name+"="+value))
+			}
+		}
+	})
+	return line.String()
 }
 
 // afterChange says in few lines what was done, and what comes next.
@@ -117,9 +152,6 @@ func afterChange(d custodian.Changed, holders []*custodian.Holder) string {
 			text += "\n" + note + "\n"
 		}
 		return text
-	}
-	if out := custodian.SharesOutside(d.Chain, c.Roster); out != "" {
-		text += "Warning: " + out + "\n\n"
 	}
 	return text + whatYouHold(files, keepACopy, "an administrator saves a backup, and you rehearse a restore of it together "+
 		"(conclave help custodians). "+forget)
