@@ -178,6 +178,9 @@ func (g *guided) rebuilds(first *member, names ...string) {
 	var shown []string
 	for _, name := range names {
 		n, flags := c.bareMachine(t, name)
+		if !restores { // a restore must bring the mode back by itself
+			flags = append(flags, strings.Fields(regexp.MustCompile(`--seal \w+`).FindString(printed))...)
+		}
 		token := read(t, filepath.Join(g.dir, name+".token"))
 		shown = append(shown, wordsIn(t, c.admin.input(token).ok(t, append(g.by("operator", onBareMachine(join, n)), flags...)...).out))
 		c.nodes = append(c.nodes, n)

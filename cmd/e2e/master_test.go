@@ -22,7 +22,7 @@ import (
 // TestTheMastersOwnLife plays the pages on restarts, custodians and a new master, on real processes: two soft tokens and a PKCS#11 device.
 func TestTheMastersOwnLife(t *testing.T) {
 	t.Parallel()
-	l := life{T: t, ownCluster: unfounded(t, "")}
+	l := life{T: t, ownCluster: unfounded(t, "peers")}
 	l.equip(t, l.nodes[1], softHSM(t))
 	l.protectCarol(t)
 	l.form(t)

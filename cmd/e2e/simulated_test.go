@@ -42,7 +42,7 @@ func onDevices(t *testing.T, devices ...[]string) *ownCluster {
 	t.Helper()
 	c := unplanned(t)
 	for _, modes := range devices {
-		if n := c.plan(t, "", func(*nodeConfig) {}); modes != nil {
+		if n := c.plan(t, "peers", func(*nodeConfig) {}); modes != nil {
 			c.equip(t, n, simulated(t, modes...))
 		}
 	}

@@ -17,11 +17,9 @@ func viewsToPB(views []seal.SignedView, index uint64) *vaultpb.GetViewsReply {
 		if v.Enrolled {
 			reply.Views = append(reply.Views, viewToPB(v))
 		}
-		if v.Mode != "" {
-			reply.SealModes = append(reply.SealModes, &vaultpb.SealMode{
-				Node: string(v.View.Node), Mode: string(v.Mode), Signature: v.ModeSignature, Hsm: v.HSM,
-			})
-		}
+		reply.SealModes = append(reply.SealModes, &vaultpb.SealMode{
+			Node: string(v.View.Node), Mode: string(v.Mode), Signature: v.ModeSignature, Hsm: v.HSM,
+		})
 	}
 	return reply
 }

@@ -91,6 +91,7 @@ func (m *migration) configure(node string) {
 	if m.token == "softhsm" {
 		m.next.ok(fmt.Sprintf(`mkdir -p %[1]s.softhsm/tokens
 			echo "directories.tokendir = $PWD/%[1]s.softhsm/tokens" > %[1]s.softhsm/softhsm2.conf
+			[ %[1]s = n1 ] || echo 'seal: peers' >> %[1]s.yaml # only a node that joins must name it
 			conclave hsm init --config %[1]s.yaml --so-pin-file old/%[1]s/so-pin`, node))
 	}
 }

@@ -53,7 +53,8 @@ func (c *cluster) equipmentFlags(node int) (flags []string) {
 		flags = append(flags, "--cluster", hostName(node))
 	}
 	if c.device && node == first {
-		flags = append(flags, "--pkcs11-module", softHSM, "--pkcs11-token", "sites", "--pin-file", filepath.Join(c.dir, "pin"))
+		flags = append(flags, "--pkcs11-module", softHSM, "--pkcs11-token", "sites", "--seal", "peers",
+			"--pin-file", filepath.Join(c.dir, "pin"))
 	}
 	return flags
 }

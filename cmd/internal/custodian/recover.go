@@ -24,6 +24,8 @@ type Recovery struct {
 	Compared bool
 	// Administrator is the candidate of the plan, or nil.
 	Administrator *Candidate
+	// AcceptWeaker is RosterChange.AcceptWeaker for the plan's nodes.
+	AcceptWeaker bool
 	// Appointing are the options for the appointment, and Options those for everything else.
 	Appointing, Options Options
 	// Interrupted is the error with which Confirm reports that the person pressed Ctrl-C.
@@ -197,7 +199,7 @@ func (f *recoveryFlow) vouched() bool {
 }
 
 func (f *recoveryFlow) admit(ctx context.Context, s standing) (awaited string, err error) {
-	change := RosterChange{Admit: f.missingFrom(s.recipients())}
+	change := RosterChange{Admit: f.missingFrom(s.recipients()), AcceptWeaker: f.AcceptWeaker}
 	if len(change.Admit) == 0 {
 		return "", nil
 	}

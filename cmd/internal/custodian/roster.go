@@ -21,6 +21,8 @@ type RosterChange struct {
 	Admit    []string      // with the keys that they have now
 	LeaveOut []string      // although they are members: they are to leave
 	Restart  time.Duration // see fsm.Roster.Restart; 0: as it is
+	// AcceptWeaker admits a node although it protects the master key less than the others do.
+	AcceptWeaker bool
 }
 
 // Roster signs the next roster version. It has the nodes that are to be admitted, so that custodians' programs give them shares, and not those that left the cluster or are to
@@ -35,6 +37,11 @@ func Roster(ctx context.Context, api vaultpb.CeremoniesClient, holders []*Holder
 	next, admitted, err := nextRoster(t, s, change)
 	if err != nil {
 		return nil, err
+	}
+	// Every signer checks, because the custodian who began may have seen the node with other settings.
+	if loss := s.modes.weakenedBy(admitted, s.current().Nodes); loss != "" && !change.AcceptWeaker {
+		return nil, fmt.Errorf("%w: %s. Nothing was signed. Have the operator set the node up like the others (conclave help "+
+			"machine-replaced), or accept this loss with --accept-weaker-node", ErrCeremony, loss)
 	}
 	for _, h := range holders {
 		if err := h.Writable(); err != nil { // it will remember the new roster

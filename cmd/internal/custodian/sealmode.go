@@ -13,8 +13,11 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
-// persistent is the seal mode in which a node stores the master key.
-const persistent = "persistent"
+// These are the seal modes in which a node stores the master key, and in which it always needs the custodians.
+const (
+	persistent = "persistent"
+	byCeremony = "ceremony"
+)
 
 // sealModes are the nodes' answers to one nonce. They are verified when they are read, because a node that is being admitted has
 // other keys than the roster.
@@ -52,15 +55,45 @@ func (m sealModes) describe(nodes []fsm.RosterNode) string {
 	}), ", ")
 }
 
+// protection returns a node's signed seal mode and the model of its token. Either is empty if it is not known.
+func (m sealModes) protection(n fsm.RosterNode) *vaultpb.NodeStatus {
+	status := &vaultpb.NodeStatus{Id: string(n.ID), Seal: m.of(n)}
+	for _, s := range m.stated {
+		if s.GetNode() == status.GetId() {
+			status.Hsm = s.GetHsm()
+		}
+	}
+	return status
+}
+
+// weakenedBy says how new nodes would protect the master key less than all nodes that have it now; empty if they would not.
+// Of the present nodes only those that answer count, so a node that is down neither causes a refusal nor prevents one.
+func (m sealModes) weakenedBy(admitted, present []fsm.RosterNode) string {
+	answering := slices.DeleteFunc(each(present, m.protection), func(n *vaultpb.NodeStatus) bool { return n.GetSeal() == "" })
+	embedded := func(n *vaultpb.NodeStatus) bool { return n.GetHsm() != "" && !advice.HasDevice(n) }
+	peers := func(n *vaultpb.NodeStatus) bool { return advice.ReadsMaster(n.GetSeal()) }
+	allDevices := slices.ContainsFunc(answering, advice.HasDevice) && !slices.ContainsFunc(answering, embedded)
+	someCeremony := slices.ContainsFunc(answering, func(n *vaultpb.NodeStatus) bool { return n.GetSeal() == byCeremony })
+	// Among embedded tokens that all store the master key, peers is the stronger mode.
+	avoidsPeers := (allDevices || someCeremony) && !slices.ContainsFunc(answering, peers)
+
+	var losses []string
+	for _, n := range each(admitted, m.protection) {
+		if allDevices && embedded(n) {
+			losses = append(losses, fmt.Sprintf("node %s has the embedded token and the other nodes have HSM devices, so an attacker who "+
+				"controls %[1]s could copy every key", n.GetId()))
+		}
+		if avoidsPeers && peers(n) {
+			losses = append(losses, fmt.Sprintf("node %s has seal: peers and no other node does, so %[1]s could get the master key again "+
+				"without custodians", n.GetId()))
+		}
+	}
+	return strings.Join(losses, "; ")
+}
+
 // boundaryWarning is a line that names the nodes of a roster that remove the boundary of its devices; empty if none does.
 func (m sealModes) boundaryWarning(nodes []fsm.RosterNode) string {
-	models := map[string]string{}
-	for _, s := range m.stated {
-		models[s.GetNode()] = s.GetHsm()
-	}
-	gaps := advice.BoundaryGaps(each(nodes, func(n fsm.RosterNode) *vaultpb.NodeStatus {
-		return &vaultpb.NodeStatus{Id: string(n.ID), Seal: m.of(n), Hsm: models[string(n.ID)]}
-	}))
+	gaps := advice.BoundaryGaps(each(nodes, m.protection))
 	if gaps == "" {
 		return ""
 	}

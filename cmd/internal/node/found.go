@@ -35,6 +35,9 @@ func MayFound(cfg config.Config) error {
 		return errors.Join(fmt.Errorf("%s belongs to a cluster already; nothing was changed. If no administrator's certificate is valid any more, custodians appoint one: "+
 			"conclave ceremony appoint; while there is no master key yet: conclave init --again", cfg.DataDir), err)
 	}
+	if err := cfg.CheckSealChosen(); err != nil {
+		return err
+	}
 	if cfg.Join.TokenFile != "" {
 		return errors.New("join.token_file is set: this node is configured to join a cluster, not to initialise one")
 	}

@@ -48,6 +48,9 @@ func Join(ctx context.Context, cfg config.Config, t members.JoinToken) (joined J
 	} else if !errors.Is(err, datadir.ErrNoCluster) {
 		return joined, err
 	}
+	if err := cfg.CheckSealChosen(); err != nil {
+		return joined, err
+	}
 	if joined.MadePIN, err = token.MakePIN(cfg); err != nil {
 		return joined, err
 	}

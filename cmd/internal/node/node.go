@@ -133,6 +133,9 @@ func (n *node) openToken(context.Context) (err error) {
 		return member
 	}
 	if stranger {
+		if err := n.cfg.CheckSealChosen(); err != nil { // this start is the node's join
+			return err
+		}
 		var made bool
 		if made, err = token.MakePINAtStart(n.cfg); made {
 			n.log.Info("a random PIN was made for this node's token, which does not open without it; keep a copy away from this disk", "file", n.cfg.HSM.PIN.File)
@@ -307,7 +310,8 @@ func (n *node) vaultConfig(boot string) vault.Config {
 		Node: fsm.NodeID(n.cfg.Node), Boot: boot, Version: n.version, ClusterAddr: n.cfg.Cluster.Advertise, APIAddr: n.cfg.API.Advertise,
 		GossipAddr: n.cfg.Gossip.Advertise, Token: n.token, Keys: guard.KeysOf(n.token), Replica: n.replica, Journal: n.journal, Usage: n.usage,
 		Proposer: ports, Peers: ports, Lease: n.cluster.Leases.Current, AvailableLease: n.cluster.Leases.Available, WantAvailableLease: n.cluster.Leases.WantAvailable, Disputed: n.cluster.Leases.Disputed,
-		Seal: seal.Mode(n.cfg.Seal), RestartFile: filepath.Join(n.cfg.DataDir, datadir.RestartFile), SealBoot: n.boot, Place: n.lockPlace(), Disk: n.disk, Now: time.Now, Logger: n.log,
+		Seal: seal.Mode(n.cfg.SealMode()), RestartFile: filepath.Join(n.cfg.DataDir, datadir.RestartFile), SealBoot: n.boot,
+		Place: n.lockPlace(), Disk: n.disk, Now: time.Now, Logger: n.log,
 		InconsistentFile: filepath.Join(n.cfg.DataDir, datadir.InconsistentFile),
 	}
 	cfg.Admitted = n.membership.Index

@@ -16,8 +16,8 @@ pinSecret: "" # empty: NAME-pins
 joinSecret: "" # empty: NAME-join. It is needed only while a node joins
 
 # Settings of every node: conclave help settings. The chart itself sets node, data_dir, join, hsm.pin, api.bind and cluster.bind.
-config:
-  seal: peers
+config: {}
+  # seal: ceremony # the default is peers, but a pod with a PKCS #11 device must name its mode: conclave help device-boundary
   # hsm: {pin_retry: 1} # raise it to try a PIN once more that a PKCS #11 device has refused: conclave help pins
 
 # Settings of single pods, which override config. Example: {conclave-0: {prefer_leader: true}}

@@ -82,7 +82,7 @@ on 3 'usermod -aG softhsm conclave
   install -d -o conclave /mnt/backups
   echo walnut-lantern-1 | install -o conclave -m 600 /dev/stdin /etc/conclave/pin
   sudo -u conclave softhsm2-util --init-token --free --label n3 --pin walnut-lantern-1 --so-pin meadow-trumpet-2'
-form_cluster '--pkcs11-module /usr/lib/softhsm/libsofthsm2.so --pkcs11-token n3 --backup-dir /mnt/backups'
+form_cluster '--pkcs11-module /usr/lib/softhsm/libsofthsm2.so --pkcs11-token n3 --seal peers --backup-dir /mnt/backups'
 says 1 'journalctl -u conclave -p warning..warning' 'no master key yet'
 fails says 1 'journalctl -u conclave -p warning' 'hsm opened'
 

@@ -264,8 +264,9 @@ func rosterCommand(env Env) *cobra.Command {
 		Short: "Sign the roster of nodes that may receive shares",
 		Long: "A new node gets no share until the custodians have signed a roster that names its keys. Each custodian compares the " +
 			"fingerprint of these keys with what \"conclave health --config FILE\" shows on the node's machine, for instance on the " +
-			"telephone.\n\nNodes that left the cluster also leave the roster. Use --leave-out before you remove a node if too few of the " +
-			"roster's nodes would otherwise remain.\n\n" +
+			"telephone. The command refuses the first node with the embedded token among nodes with HSM devices, and the first with " +
+			"seal: peers among nodes that avoid that mode.\n\nNodes that left the cluster also leave the roster. Use --leave-out " +
+			"before you remove a node if too few of the roster's nodes would otherwise remain.\n\n" +
 			"The first custodian opens the ceremony, and the others run the same command to sign. The roster takes effect when a threshold " +
 			"of custodians have signed.",
 		Args: cobra.NoArgs,
@@ -296,10 +297,17 @@ func rosterCommand(env Env) *cobra.Command {
 		return nil
 	})
 	registerChoice(cmd, &ceremony)
+	acceptWeakerFlag(cmd, &change.AcceptWeaker)
 	cmd.Flags().StringArrayVar(&keys, "key", nil,
 		"`fingerprint` of a node to admit, as its machine shows it (repeatable) (prompts if omitted)")
 	f.register(cmd)
 	return cmd
+}
+
+// acceptWeakerFlag gives a command that admits nodes the flag for custodian.RosterChange.AcceptWeaker.
+func acceptWeakerFlag(cmd *cobra.Command, on *bool) {
+	cmd.Flags().BoolVar(on, "accept-weaker-node", false,
+		"admit the first node with the embedded token or with seal: peers, although an attacker who controls it can copy every key")
 }
 
 func statusCommand(env Env) *cobra.Command {

@@ -35,7 +35,7 @@ type recoverFlags struct {
 
 func recoverCommand(env Env) *cobra.Command {
 	var f recoverFlags
-	var confirmPersistent bool
+	var confirmPersistent, acceptWeaker bool
 	cmd := &cobra.Command{
 		Use:   "recover REQUEST --identity FILE",
 		Short: "Take part in a recovery: answer, unseal, appoint the administrator and admit the new nodes",
@@ -58,7 +58,7 @@ func recoverCommand(env Env) *cobra.Command {
 			r.Options = custodian.Options{
 				Confirm: confirm(env), Keys: f.keys, Script: !interactive(cmd), ConfirmPersistent: confirmPersistent,
 			}
-			r.Interrupted = terminal.ErrInterrupted
+			r.Interrupted, r.AcceptWeaker = terminal.ErrInterrupted, acceptWeaker
 			h, err := f.identity.Open(env)
 			if err != nil {
 				return err
@@ -78,6 +78,7 @@ func recoverCommand(env Env) *cobra.Command {
 		"words or `fingerprint` of a new node, or of a key that the administrator generated (repeatable) (prompts if omitted)")
 	registerKnowledge(cmd, &f.known)
 	confirmPersistentFlag(cmd, &confirmPersistent)
+	acceptWeakerFlag(cmd, &acceptWeaker)
 	return cmd
 }
 

@@ -86,7 +86,8 @@ func TestAdmissionAndRotationShowThatANodeStoresTheMaster(t *testing.T) {
 	c.views = func(_ []byte, r *vaultpb.GetViewsReply) { r.SealModes[0].Hsm, r.SealModes[1].Hsm = "Luna", "Luna" }
 	const removesBoundary = "controls n3 (embedded token) can copy every key"
 	s := &screen{}
-	if _, err := custodian.Roster(within(t), c.api, p.holders, custodian.RosterChange{Admit: []string{"n3"}}, s.options(), nil); err != nil {
+	admission := custodian.RosterChange{Admit: []string{"n3"}, AcceptWeaker: true}
+	if _, err := custodian.Roster(within(t), c.api, p.holders, admission, s.options(), nil); err != nil {
 		t.Fatal(err)
 	}
 	s.shows(t, storesOnN3, removesBoundary)

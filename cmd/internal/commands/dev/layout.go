@@ -224,6 +224,7 @@ func (l layout) writeConfig(p place, all []place, first bool, module string) err
 		"api": map[string]string{"bind": p.API}, "cluster": map[string]any{"bind": p.Cluster}, "gossip": map[string]string{"bind": p.Gossip},
 		"kmip":  map[string]string{"bind": p.KMIP},
 		"peers": peers,
+		"seal":  "peers",
 		"hsm":   section,
 		"log":   map[string]string{"format": "text"},
 	}

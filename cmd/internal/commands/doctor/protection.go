@@ -27,7 +27,7 @@ const (
 func (c *checkup) keyProtection() Result {
 	if c.cfg.HSM.Type != config.SoftType {
 		found := fmt.Sprintf("%s: %s", protection.KeysInDevice, c.cfg.HSM.PKCS11.Module)
-		if !c.cfg.Witness && advice.ReadsMaster(c.cfg.Seal) {
+		if !c.cfg.Witness && advice.ReadsMaster(c.cfg.SealMode()) {
 			return warn(protectionName, found+"; with seal: peers, an attacker who controls this node can still copy every key",
 				advice.BoundaryRemedy)
 		}

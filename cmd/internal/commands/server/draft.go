@@ -21,7 +21,6 @@ import (
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/internal/wholefile"
-	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/vault/audit/feed/webhook"
 )
 
@@ -60,7 +59,7 @@ func (d *draftFlags) register(cmd *cobra.Command) {
 	f.StringVar(&d.values.ChatURLFile, "chat-url-file", "", "`file` with the URL of a chat webhook that gets the alerts")
 	f.StringVar(&d.values.Module, "pkcs11-module", "", "`path` of a PKCS #11 library, to use a device instead of the embedded token")
 	f.StringVar(&d.values.Token, "pkcs11-token", "", "`label` of the token on that device")
-	f.StringVar(&d.values.Seal, "seal", "", "seal `mode`: peers (if omitted), or for a device ceremony or persistent")
+	f.StringVar(&d.values.Seal, "seal", "", "seal `mode`: peers, ceremony or persistent; required with a device, otherwise peers if omitted")
 	listflag.Var(f, &d.values.APINames, "api-names", "further DNS `names` and IPs for the node's certificate, such as a load balancer's")
 	d.network.register(f)
 	d.flags = f
@@ -118,26 +117,7 @@ func (d *draftFlags) load(cmd *cobra.Command) (config.Config, error) {
 	if err != nil {
 		return cfg, d.discard(err)
 	}
-	warnOfSealMode(cmd, cfg)
 	return cfg, nil
-}
-
-func removesBoundary(cfg config.Config) bool {
-	return cfg.HSM.Type != config.SoftType && !cfg.Witness && advice.ReadsMaster(cfg.Seal)
-}
-
-// warnOfSealMode names the choice to someone who sets up a device in a mode that removes its boundary.
-func warnOfSealMode(cmd *cobra.Command, cfg config.Config) {
-	if !removesBoundary(cfg) {
-		return
-	}
-	cmd.PrintErr(`warning: with seal: peers, an attacker who controls this node can copy every
-key, despite its HSM device. Before the node is first unsealed, choose one of
-these in its settings file (--seal writes it into a new file):
-  seal: ceremony    custodians unseal the node after every restart
-  seal: persistent  the device stores the master key, and its PIN unseals it
-See: conclave help device-boundary
-`)
 }
 
 // discard removes the file after a failure if this command wrote it, so that the user can correct a flag and try again.

@@ -131,26 +131,3 @@ func TestOnlyProtectedDirectoriesNeedADropIn(t *testing.T) {
 		}
 	}
 }
-
-func TestADeviceInTheDefaultSealModeGetsAWarning(t *testing.T) {
-	free, err := ports.Reserve(2)
-	must(t, err)
-	t.Cleanup(func() { _ = free.Close() })
-	const device = "--pkcs11-module /lib/device.so --pkcs11-token n1"
-	for flags, want := range map[string]bool{
-		"": false, device: true, device + " --seal peers": true, device + " --seal ceremony": false, device + " --seal persistent": false,
-	} {
-		var d draftFlags
-		var said strings.Builder
-		cmd := &cobra.Command{}
-		cmd.SetErr(&said)
-		d.register(cmd)
-		base := []string{"--config", filepath.Join(t.TempDir(), "n1.yaml"), "--node", "n1", "--api", free.Addrs[0], "--cluster", free.Addrs[1]}
-		must(t, cmd.ParseFlags(append(base, strings.Fields(flags)...)))
-		_, err := d.load(cmd)
-		must(t, err)
-		if strings.Contains(said.String(), "seal: ceremony") != want {
-			t.Errorf("%q must warn: %t; it says %q", flags, want, &said)
-		}
-	}
-}

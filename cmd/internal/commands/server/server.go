@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/node/config"
 	"github.com/conclave-vault/conclave/cmd/internal/node/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/process/harden"
+	"github.com/conclave-vault/conclave/transport/advice"
 )
 
 // Command is `conclave server`.
@@ -57,7 +58,7 @@ func Command(version string) *cobra.Command {
 			if err := harden.Process(); err != nil {
 				log.Warn("the memory of this process is less protected than it should be", "err", err)
 			}
-			if removesBoundary(cfg) { // a node that joins with a token file runs neither init nor join
+			if cfg.HSM.Type == config.PKCS11Type && !cfg.Witness && advice.ReadsMaster(cfg.SealMode()) {
 				log.Warn("with seal: peers, an attacker who controls this node can copy every key, despite its HSM device; " +
 					"choose ceremony or persistent: conclave help device-boundary")
 			}

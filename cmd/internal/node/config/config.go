@@ -60,6 +60,7 @@ type Config struct {
 	// Seal says who unseals the node after a restart: another unsealed node (peers, the default), the custodians (ceremony), or nobody,
 	// because the master key stays on the token (persistent). With persistent, anyone who steals the machine with its token and PIN can
 	// use every key. With peers, an attacker who controls the node can copy every key, even if the node has a PKCS #11 device.
+	// A node with such a device must therefore set it before it initialises or joins a cluster.
 	Seal string `yaml:"seal"`
 	// Peers maps node names to cluster addresses. It is needed only for nodes that moved while the whole cluster was down.
 	Peers map[string]string `yaml:"peers"`
@@ -361,7 +362,7 @@ func checkOwner(dir string, uid uint32) error {
 
 // Parse is strict: an unknown field is an error that names its line.
 func Parse(b []byte) (Config, error) {
-	c := Config{Datacenter: "dc1", Seal: "peers", HSM: HSM{Type: SoftType}, Log: Log{Level: "info", Format: "json"}}
+	c := Config{Datacenter: "dc1", HSM: HSM{Type: SoftType}, Log: Log{Level: "info", Format: "json"}}
 	if err := checkPINShape(b); err != nil {
 		return Config{}, err
 	}
@@ -425,7 +426,7 @@ func (c Config) validate() error {
 		required("data_dir", c.DataDir), c.Traces.validate(), c.Archive.validate(), c.KMIP.validate(c),
 		c.API.validate(), endpoint("cluster", c.Cluster, true), endpoint("gossip", c.Gossip, false),
 		endpoint("tang", c.Tang, false), hostCertificates(c.HostCertificates),
-		oneOf("seal", c.Seal, "peers", "ceremony", "persistent"), oneOf("network", cmp.Or(c.Network, "lan"), "lan", "wan"),
+		oneOf("seal", c.SealMode(), "peers", "ceremony", "persistent"), oneOf("network", cmp.Or(c.Network, "lan"), "lan", "wan"),
 		oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error"), oneOf("log.format", c.Log.Format, "json", "text"),
 		c.HSM.validate(), c.Snap.validate(), c.UsageLog.validate(), c.Backup.validate(), peers(c.Peers), receivers(c.Syslog), c.validateSIEM(),
 	}

@@ -42,7 +42,7 @@ func TestDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := config.Config{
-		Node: "n1", Datacenter: "dc1", DataDir: "data", Seal: "peers",
+		Node: "n1", Datacenter: "dc1", DataDir: "data",
 		API:     config.API{Bind: "127.0.0.1:7443", Advertise: "127.0.0.1:7443"},
 		Cluster: config.Endpoint{Bind: "127.0.0.1:7444", Advertise: "127.0.0.1:7444"},
 		HSM:     config.HSM{Type: "soft", PIN: config.PIN{File: "token.pin"}}, Log: config.Log{Level: "info", Format: "json"},

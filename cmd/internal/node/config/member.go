@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/conclave-vault/conclave/cluster"
@@ -23,6 +24,21 @@ func (c Config) MayBegin() error {
 		return errors.New("witness: true is set, and a witness uses no keys: initialise the cluster on another node, and let this one join")
 	}
 	return nil
+}
+
+// SealMode returns the setting seal, or its default.
+func (c Config) SealMode() string { return cmp.Or(c.Seal, "peers") }
+
+// CheckSealChosen refuses a device whose settings name no seal mode. Call it only before a node initialises or joins a cluster.
+// A member keeps the default, because any other mode would leave it sealed after an upgrade.
+func (c Config) CheckSealChosen() error {
+	if c.HSM.Type != PKCS11Type || c.Witness || c.Seal != "" {
+		return nil
+	}
+	return errors.New("a node with a PKCS #11 device must name its seal mode: pass --seal if the command writes the settings file, or " +
+		"set seal in that file. With ceremony, custodians unseal the node after every restart. With persistent, the device stores the " +
+		"master key. With peers, an attacker who controls the node can copy every key, despite the device. " +
+		"See: conclave help device-boundary")
 }
 
 // PeerAddresses returns the addresses of the members that have moved.

@@ -54,12 +54,16 @@ func joinFlags(model backup.Settings, sameName bool) []joinFlag {
 		{file, "--pin-file", `^hsm\.pin\.`, ""},
 		{dir, "--backup-dir", `^backup\.(directory|command)$`, ""},
 	}
-	if model["hsm.type"] == `"pkcs11"` {
+	device := model["hsm.type"] == `"pkcs11"`
+	if device {
 		flags = append(flags,
 			joinFlag{file, "--pkcs11-module", `^hsm\.pkcs11\.module$`, ""},
 			joinFlag{name, "--pkcs11-token", `^hsm\.pkcs11\.(token|serial)$`, ""})
 	} else {
 		flags = append(flags, joinFlag{file, "--tpm", `^hsm\.soft\.sealed_by\.`, model["hsm.soft.sealed_by.tpm"]})
+	}
+	if device || model["seal"] == `"ceremony"` { // without it, join refuses the device, or custodians refuse the node
+		flags = append(flags, joinFlag{suggest.Args("<MODE>"), "--seal", `^seal$`, model["seal"]})
 	}
 	return append(flags, joinFlag{file, "--chat-url-file", `^webhooks\[.*\]\.url(_file)?$`, ""})
 }

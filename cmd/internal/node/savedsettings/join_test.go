@@ -52,9 +52,13 @@ func TestJoinHasEveryProductionFlagAndNoDestination(t *testing.T) {
 			"--datacenter dc2 --pin-file <FILE> --backup-dir <DIR> --tpm '/dev/a b' --chat-url-file <FILE>", "the former n2",
 		},
 		"a device": {
-			"n2", productionRecord(t, func(d *config.Draft) { d.TPM, d.Module, d.Token = "", "/lib/hsm.so", "prod" }),
+			"n2", productionRecord(t, func(d *config.Draft) { d.TPM, d.Module, d.Token, d.Seal = "", "/lib/hsm.so", "prod", "persistent" }),
 			"--datacenter dc2 --pin-file <FILE> --backup-dir <DIR> --pkcs11-module <FILE> --pkcs11-token <NAME> " +
-				"--chat-url-file <FILE>", `hsm.pkcs11.token: "prod"`,
+				"--seal persistent --chat-url-file <FILE>", `hsm.pkcs11.token: "prod"`,
+		},
+		"custodians unseal": {
+			"n2", productionRecord(t, func(d *config.Draft) { d.Seal = "ceremony" }),
+			"--datacenter dc2 --pin-file <FILE> --backup-dir <DIR> --tpm /dev/tpmrm0 --seal ceremony --chat-url-file <FILE>", "the former n2",
 		},
 	} {
 		join := savedsettings.JoinFor(c.node, c.record, parse(t, plain))

@@ -22,6 +22,7 @@ const (
 
 // Of returns what a backup may hold of a node's settings. Settings that are not set are left out.
 func Of(c config.Config) backup.Settings {
+	c.Seal = c.SealMode()
 	if c.API.Advertise == c.API.Bind {
 		c.API.Advertise = ""
 	}

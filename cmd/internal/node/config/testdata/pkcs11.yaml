@@ -6,6 +6,9 @@ api:
 cluster:
   bind: 127.0.0.1:7444
 
+# A node with a device must name its seal mode. With peers, an attacker who controls the node can copy every key.
+seal: ceremony
+
 # The HSM that keeps the node's keys. If it does not open the node does not start: nothing falls back to the embedded token.
 hsm:
   type: pkcs11
