@@ -14,7 +14,7 @@ import (
 func TestEveryClientGetsNoticesApartFromAlerts(t *testing.T) {
 	t.Parallel()
 	raised := func() []alert.Alert {
-		return []alert.Alert{{Name: "administrator-renewal-due", What: "a certificate expires soon"}, {Name: "disk-slow", What: "the disk is slow"}}
+		return []alert.Alert{{Name: "versions-ended", What: "a version was deactivated"}, {Name: "disk-slow", What: "the disk is slow"}}
 	}
 	nodes := vaulttest.FoundWith(t, func(cfg *vault.Config) { cfg.Alerts = raised }, "n1")
 	nodes.Genesis()
@@ -27,7 +27,7 @@ func TestEveryClientGetsNoticesApartFromAlerts(t *testing.T) {
 	for _, field := range []struct {
 		name, want string
 		overGRPC   []*vaultpb.Alert
-	}{{"alerts", "disk-slow", status.GetAlerts()}, {"notices", "administrator-renewal-due", status.GetNotices()}} {
+	}{{"alerts", "disk-slow", status.GetAlerts()}, {"notices", "versions-ended", status.GetNotices()}} {
 		if got := field.overGRPC; len(got) != 1 || got[0].GetName() != field.want {
 			t.Errorf("%s over gRPC: %v, want only %s", field.name, got, field.want)
 		}
