@@ -12562,6 +12562,7 @@ type NodeStatus struct {
 	// Also known for an unreachable node that still answers another node's probes; absent: unknown, or nothing is measured yet.
 	Fitness       *NodeFitness `protobuf:"bytes,104,opt,name=fitness,proto3" json:"fitness,omitempty"`
 	HostChecks    []*HostCheck `protobuf:"bytes,170,rep,name=host_checks,json=hostChecks,proto3" json:"host_checks,omitempty"` // empty unless StatusRequest.check_hosts took effect
+	Behind        bool         `protobuf:"varint,171,opt,name=behind,proto3" json:"behind,omitempty"`                          // it answers, but did not reach the leader's applied index within a few seconds; no quorum can rely on it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12853,6 +12854,13 @@ func (x *NodeStatus) GetHostChecks() []*HostCheck {
 		return x.HostChecks
 	}
 	return nil
+}
+
+func (x *NodeStatus) GetBehind() bool {
+	if x != nil {
+		return x.Behind
+	}
+	return false
 }
 
 // What a node found when it checked one aspect of its machine or settings.
@@ -22527,8 +22535,9 @@ type TreeHead struct {
 	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
 	Root          []byte                 `protobuf:"bytes,3,opt,name=root,proto3" json:"root,omitempty"`
 	Index         uint64                 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
-	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
-	Floor         *LogFloor              `protobuf:"bytes,6,opt,name=floor,proto3" json:"floor,omitempty"` // absent: the log begins with leaf 0
+	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`      // why the node's log cannot be verified now
+	Floor         *LogFloor              `protobuf:"bytes,6,opt,name=floor,proto3" json:"floor,omitempty"`      // absent: the log begins with leaf 0
+	Differs       bool                   `protobuf:"varint,7,opt,name=differs,proto3" json:"differs,omitempty"` // the node knows that committed histories differ, even if its tree does not show it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -22603,6 +22612,13 @@ func (x *TreeHead) GetFloor() *LogFloor {
 		return x.Floor
 	}
 	return nil
+}
+
+func (x *TreeHead) GetDiffers() bool {
+	if x != nil {
+		return x.Differs
+	}
+	return false
 }
 
 type GetCheckpointRequest struct {
@@ -33887,7 +33903,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x17AcknowledgeAlertRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\xef\t\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"\x88\n" +
+	"\n" +
 	"\n" +
 	"NodeStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -33933,7 +33950,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05links\x18g \x03(\v2\x1b.conclave.vault.v1.NodeLinkR\x05links\x128\n" +
 	"\afitness\x18h \x01(\v2\x1e.conclave.vault.v1.NodeFitnessR\afitness\x12>\n" +
 	"\vhost_checks\x18\xaa\x01 \x03(\v2\x1c.conclave.vault.v1.HostCheckR\n" +
-	"hostChecks\"e\n" +
+	"hostChecks\x12\x17\n" +
+	"\x06behind\x18\xab\x01 \x01(\bR\x06behind\"e\n" +
 	"\tHostCheck\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06status\x18\x02 \x01(\tR\x06status\x12\x14\n" +
@@ -34789,14 +34807,15 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x10TreeHeadsRequest\"Y\n" +
 	"\x0eTreeHeadsReply\x121\n" +
 	"\x05heads\x18\x01 \x03(\v2\x1b.conclave.vault.v1.TreeHeadR\x05heads\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"\xa5\x01\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\xbf\x01\n" +
 	"\bTreeHead\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x12\n" +
 	"\x04root\x18\x03 \x01(\fR\x04root\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x121\n" +
-	"\x05floor\x18\x06 \x01(\v2\x1b.conclave.vault.v1.LogFloorR\x05floor\"*\n" +
+	"\x05floor\x18\x06 \x01(\v2\x1b.conclave.vault.v1.LogFloorR\x05floor\x12\x18\n" +
+	"\adiffers\x18\a \x01(\bR\adiffers\"*\n" +
 	"\x14GetCheckpointRequest\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\"\xf0\x01\n" +
 	"\x0fCheckpointReply\x12\x12\n" +
