@@ -21,7 +21,12 @@ type bridge struct {
 	mute string        // a message that is said elsewhere, and better: only whoever debugs sees it
 	few  *rate.Limiter // of a component that logs what others make it log; nil: all lines are written
 	left atomic.Int64  // lines that were not
+	// unsent limits the lines about a snapshot that cannot be sent, which raft writes at every attempt. If nil, all are written.
+	unsent *rate.Limiter
 }
+
+// unsentSnapshot is raft's message for any failure to send a snapshot.
+const unsentSnapshot = "failed to send snapshot to"
 
 // logger gives a component its log.
 func (b *bridge) logger(component string) hclog.InterceptLogger {
@@ -49,7 +54,7 @@ func level(l hclog.Level) slog.Level {
 // Accept implements hclog.SinkAdapter.
 func (b *bridge) Accept(component string, l hclog.Level, msg string, args ...any) {
 	at := level(l)
-	if msg == b.mute {
+	if msg == b.mute || (msg == unsentSnapshot && b.unsent != nil && !b.unsent.Allow()) {
 		at = slog.LevelDebug
 	}
 	if !b.log.Enabled(context.TODO(), at) { // hclog has no context to hand on

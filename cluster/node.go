@@ -200,7 +200,7 @@ func (n *Node) work(ctx, serving context.Context) error {
 	inner, ctx := errgroup.WithContext(ctx)
 	for _, loop := range []func(context.Context) error{
 		n.watchLeadership, n.Leases.renewLoop, n.reconcileLoop, n.Gossip.loop, n.reads.loop, n.confirms.loop, n.teller.loop, n.watchDisk, n.Leases.watchClocks, n.catchUp, n.compact, n.announce, n.handover.loop, n.Eraser.loop,
-		n.links.loop, n.failover.loop, n.Leases.lengthLoop, n.probeDisk, n.probeDevice,
+		n.links.loop, n.failover.loop, n.Leases.lengthLoop, n.probeDisk, n.probeDevice, n.replaceLostSnapshots,
 	} {
 		inner.Go(func() error { return loop(ctx) })
 	}

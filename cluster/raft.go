@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/time/rate"
 
 	"github.com/conclave-vault/conclave/cluster/store"
 )
@@ -81,7 +82,8 @@ func (n *Node) raftConfig() *raft.Config {
 	c.MaxAppendEntries = raftEntries
 	c.ShutdownOnRemove = false // a removed node goes on, to say what it is; it can neither vote nor hold a lease
 	c.NoLegacyTelemetry = true
-	c.Logger = (&bridge{log: n.log, mute: "failed to heartbeat to"}).logger("raft") // three lines a second for a dead node; status names it, and entries that do not arrive are in the log
+	// A dead node would cause three lines a second. The status names it, and entries that do not arrive are in the log.
+	c.Logger = (&bridge{log: n.log, mute: "failed to heartbeat to", unsent: rate.NewLimiter(rate.Every(time.Minute), 1)}).logger("raft")
 	return c
 }
 

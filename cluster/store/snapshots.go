@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -24,6 +25,8 @@ type Snapshots struct {
 	sealer  Sealer
 	fault   *Fault
 	writing atomic.Int64
+	// unopened is the id of the snapshot that last failed to open, or nil.
+	unopened atomic.Pointer[string]
 }
 
 // NewSnapshots wraps inner.
@@ -74,6 +77,19 @@ func (s *Snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 // Writing reports whether a snapshot is being taken or received.
 func (s *Snapshots) Writing() bool { return s.writing.Load() > 0 }
 
+// Lost reports whether the store can no longer provide a snapshot that reaches the index. It reports false while it cannot tell.
+func (s *Snapshots) Lost(index uint64) bool {
+	if index == 0 || s.Writing() {
+		return false
+	}
+	all, err := s.inner.List() // newest first
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	unopened := s.unopened.Load()
+	return len(all) == 0 || all[0].Index < index || (unopened != nil && *unopened == all[0].ID)
+}
+
 // List implements raft.SnapshotStore.
 func (s *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	all, err := s.inner.List()
@@ -94,6 +110,7 @@ func (s *Snapshots) inClear(sealed *raft.SnapshotMeta) *raft.SnapshotMeta {
 func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, sealed, err := s.inner.Open(id)
 	if err != nil {
+		s.unopened.Store(&id)
 		return nil, nil, err
 	}
 	return s.inClear(meta), openSnapshot(meta, sealed, s.sealer), nil
