@@ -77,6 +77,8 @@ type Config struct {
 	WantAvailableLease func()
 	// Disputed reports whether nodes have different histories of events; nil: they never do.
 	Disputed func() bool
+	// HistoryDiffers reports the condition of the alert tree-differs, without the alert's delay. It may be nil.
+	HistoryDiffers func() bool
 	// Passing is where this node keeps the authority that it founded the cluster with; nil on every other node.
 	Passing Passing
 	// Disk is that of the node's data directory; nil: nobody looks at it.
@@ -240,7 +242,7 @@ func New(cfg Config) (*Vault, error) {
 	v.Backups.offerSettings(cfg.Settings)
 	v.servingStart = &servingStart{plane: v.Control}
 	v.Record = record.New(record.Config{
-		Control: v.Control, Journal: cfg.Journal, Guard: g, Identity: cfg.Token.Identity(),
+		Control: v.Control, Journal: cfg.Journal, Guard: g, Identity: cfg.Token.Identity(), HistoryDiffers: cfg.HistoryDiffers,
 		Shortening: v.servingStart.keeping(v.Backups.keeping(cfg.Shortening)),
 	})
 	v.servingStart.record = v.Record

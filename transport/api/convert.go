@@ -156,7 +156,10 @@ func recordToPB(r record.Record) *vaultpb.Record {
 }
 
 func headToPB(h record.Head) *vaultpb.TreeHead {
-	return &vaultpb.TreeHead{Node: string(h.Node), Size: h.Size, Root: h.Root, Index: h.Index, Error: h.Error, Floor: floorToPB(h.Floor)}
+	return &vaultpb.TreeHead{
+		Node: string(h.Node), Size: h.Size, Root: h.Root, Index: h.Index, Error: h.Error, Floor: floorToPB(h.Floor),
+		Differs: h.Differs,
+	}
 }
 
 // capabilitiesToPB puts beside what a device can do what it cannot, and why.

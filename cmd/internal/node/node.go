@@ -333,6 +333,9 @@ func (n *node) vaultConfig(boot string) vault.Config {
 	n.alerts = n.newAlerts()
 	cfg.Alerts, cfg.BackedUp = n.alerts.Raised, n.noteManualBackup
 	cfg.Dates = n.dates
+	cfg.HistoryDiffers = func() bool {
+		return n.replica.Differs() != nil || n.cluster.Leases.Disputed() || n.cluster.Usurped() != nil
+	}
 	cfg.CheckHost = n.checkHost
 	if p := n.openPassing(); p != nil { // a nil pointer in it would be one that is there
 		cfg.Passing = p

@@ -12,6 +12,8 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/vault/audit/record"
+	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/health/alert"
 )
 
@@ -86,6 +88,11 @@ func TestProofOfARollbackIsCritical(t *testing.T) {
 					w.stepDown()
 					w.leader("n2", "n3")
 				}
+				if c.restarts && !c.snapshot { // n1 has applied nothing, and has not met the other history yet
+					if h, err := control.Ask[record.Head](w.ctx(), w.node("n1").vault.Control, "n1", "head", struct{}{}); h.Error == "" {
+						t.Errorf("n1 offers a head that lacks the events on its disk: %+v, %v", h, err)
+					}
+				}
 				w.heal()
 				raised := func() bool {
 					time.Sleep(time.Second)
@@ -95,6 +102,12 @@ func TestProofOfARollbackIsCritical(t *testing.T) {
 				w.within(time.Minute, "the alert", raised)
 				w.within(10*time.Second, "the others serve", serve)
 				w.never(30*time.Second, "the others stop, or the alert ends", func() bool { return !raised() || !serve() })
+				for _, asked := range []*process{n2, n3} {
+					heads, err := asked.vault.Record.Heads(w.ctx(), w.admin)
+					if !slices.ContainsFunc(heads, func(h record.Head) bool { return h.Node == "n1" && h.Differs }) {
+						t.Errorf("the heads at %s do not show the difference: %+v, %v", asked.id, heads, err)
+					}
+				}
 				if w.signs(w.node("n1"), "victim") {
 					t.Error("the node that knows of the suspension signs")
 				}

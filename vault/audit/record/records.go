@@ -27,6 +27,8 @@ type Config struct {
 	Guard *guard.Guard
 	// Identity signs checkpoints.
 	Identity crypto.Signer
+	// HistoryDiffers reports whether this node knows that its committed history differs from another's. It may be nil.
+	HistoryDiffers func() bool
 	// Shortening may be zero.
 	Shortening Shortening
 }
@@ -136,13 +138,22 @@ type Head struct {
 	Root  []byte     `cbor:"root"`
 	Index uint64     `cbor:"index"`
 	Floor fsm.Floor  `cbor:"floor,omitzero"`
-	Error string     `cbor:"error,omitempty"`
+	// Error says why the node's log cannot be verified now.
+	Error string `cbor:"error,omitempty"`
+	// Differs reports that the node knows of differing histories. Its tree may not show that, because it stops applying entries.
+	Differs bool `cbor:"differs,omitempty"`
 }
 
 func (k *Keeper) localHead() Head {
 	s := k.plane.State()
 	t := s.Tree()
-	return Head{Node: k.plane.Node, Size: t.Size, Root: t.Root[:], Index: s.Applied(), Floor: s.Cluster().Floor}
+	h := Head{Node: k.plane.Node, Size: t.Size, Root: t.Root[:], Index: s.Applied(), Floor: s.Cluster().Floor}
+	h.Differs = k.cfg.HistoryDiffers != nil && k.cfg.HistoryDiffers()
+	// After a restart, the tree covers only the start of the log on the disk, and would pass as that of a node that merely trails.
+	if err := k.plane.Replica.Complete(s); err != nil && !h.Differs {
+		h.Error = err.Error()
+	}
+	return h
 }
 
 // Heads asks every node for its tree.

@@ -44,6 +44,7 @@ func logVerify(e *cli.Env) *cobra.Command {
 		Use: "verify [FILE]", Args: cobra.MaximumNArgs(1),
 		Short: "Verify the log on every node's disk, or an exported FILE offline; exit code 1 on any difference",
 		Long: `Without FILE, read the records on every node's disk, recompute the Merkle tree, and compare it with every node's state.
+The command also fails while any node reports that histories differ (the alert tree-differs), even with --allow-missing.
 
 With FILE ("-" for stdin), verify the output of conclave log export or conclave log prove without a cluster. The command trusts only
 the cluster's CA (CONCLAVE_CACERT), against which it checks the node certificates in the file, or the node keys in --keys.
@@ -106,8 +107,27 @@ func verifyLog(e *cli.Env, ctx context.Context, c *client.Client, allowMissing b
 	if err != nil {
 		return nil, err
 	}
-	v := &verification{client: c, allowMissing: allowMissing}
+	var disputing []string
 	for _, head := range reply.GetHeads() {
+		if head.GetDiffers() {
+			disputing = append(disputing, head.GetNode())
+		}
+	}
+	result, err := verifyCopies(e, ctx, &verification{client: c, allowMissing: allowMissing || len(disputing) > 0}, reply.GetHeads())
+	if len(disputing) == 0 {
+		return result, err
+	}
+	// The records may show where the histories part. If they do not, the nodes' word is enough.
+	const runbook = "; the majority may have the false history: conclave help history-differs"
+	if found, is := errors.AsType[*damage](err); is {
+		return nil, &damage{found.node, found.leaf, found.reason + runbook}
+	}
+	return nil, &damage{strings.Join(disputing, ","), nil, "its committed history differs from that of other nodes" + runbook}
+}
+
+// verifyCopies checks the records of each node against its head, and against those of the other nodes.
+func verifyCopies(e *cli.Env, ctx context.Context, v *verification, heads []*vaultpb.TreeHead) (_ cli.Object, err error) {
+	for _, head := range heads {
 		if head.GetError() != "" {
 			err = errors.Join(err, v.miss(head.GetNode(), head.GetError()))
 			continue

@@ -193,6 +193,9 @@ func readHeads(ctx context.Context, c *client.Client, roots pki.Trusted) (heads 
 		return nil, err
 	}
 	for _, h := range reply.GetHeads() {
+		if h.GetDiffers() { // even if a checkpoint continues its head
+			gaps = errors.Join(gaps, fmt.Errorf("node %s reports that histories differ: conclave help history-differs", h.GetNode()))
+		}
 		if h.GetError() != "" || h.GetSize() == 0 || len(h.GetRoot()) != tlog.HashSize {
 			gaps = errors.Join(gaps, fmt.Errorf("node %s gave none: %s", h.GetNode(), h.GetError()))
 			continue
