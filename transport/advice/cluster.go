@@ -69,10 +69,10 @@ func standing(s *vaultpb.StatusReply, as string) (all []string) {
 }
 
 // Sealed reports whether a node says that it is sealed, and could use keys otherwise. The status marks a witness, and a node that does not
-// answer, as sealed too.
+// answer, as sealed too. A node that is behind does not count, because it may unseal itself when it has caught up.
 func Sealed(n *vaultpb.NodeStatus) bool {
 	answered := n.GetError() == "" || n.GetStanding() == "sealed" // a node that answers reports a lost HSM or a wrong clock as its error
-	return n.GetSealed() && answered && n.GetStanding() != fsm.StandingWitness.String()
+	return n.GetSealed() && answered && !n.GetBehind() && n.GetStanding() != fsm.StandingWitness.String()
 }
 
 // sealedNodes are those that answer, could use keys, and wait for custodians. Unsealing does not help a node whose

@@ -68,6 +68,10 @@ func TestEachWording(t *testing.T) {
 			}
 		}, "supports feature level 7"},
 
+		"consensus-trouble": {func(s reply) {
+			s.Nodes[1].Behind, s.Nodes[1].Sealed, s.Nodes[1].Standing = true, true, "sealed"
+		}, "node n2 is behind"},
+
 		"hsm-failing": {func(s reply) { s.Nodes[1].Fitness = &vaultpb.NodeFitness{DeviceFails: true} }, "comes and goes: n2;"},
 		"disk-slow": {func(s reply) {
 			s.Nodes[1].Fitness = &vaultpb.NodeFitness{DiskSlow: true, DiskLatency: durationpb.New(time.Second / 5)}

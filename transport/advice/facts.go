@@ -50,7 +50,7 @@ func clusterFacts(s *vaultpb.StatusReply, now time.Time) alert.Facts {
 func nodeFacts(n *vaultpb.NodeStatus, now time.Time) alert.Facts {
 	f := alert.Facts{
 		Now: fsm.TimeOf(now), Disk: n.GetDiskTrouble(), UsageLog: n.GetUsageTrouble(), Anchor: n.GetAnchorTrouble(),
-		NoRestart: n.GetRestartTrouble() != "", BackupFailed: n.GetBackup().GetError() != "",
+		NoRestart: n.GetRestartTrouble() != "", BackupFailed: n.GetBackup().GetError() != "", ConsensusTrouble: n.GetBehind(),
 	}
 	if n.GetError() != "" {
 		f.Gone = []string{n.GetId()}

@@ -9,6 +9,7 @@ import (
 var fitnessWordings = []wording{
 	remedied(alert.HSMFailing, "check the device and its connection, and read that node's log"),
 	remedied(alert.DiskSlow, "check the volume's limits, and what else writes to it"),
+	{condition: "consensus-trouble", node: behindWarning},
 }
 
 func fitnessOf(n *vaultpb.NodeStatus) topology.Fitness {
@@ -29,7 +30,7 @@ func OtherVoters(s *vaultpb.StatusReply, id string) (counted []*vaultpb.NodeStat
 	leader := leaderIn(s)
 	for _, n := range s.GetNodes() {
 		v := topology.Voter{
-			ID: n.GetId(), Fitness: fitnessOf(n), Term: n.GetTerm(),
+			ID: n.GetId(), Fitness: fitnessOf(n), Term: n.GetTerm(), Behind: n.GetBehind(),
 			Unreachable: n.GetRole() == "unreachable", NoLease: n.GetStanding() == "no lease",
 		}
 		switch {
@@ -59,6 +60,8 @@ func StandingWithFitness(n *vaultpb.NodeStatus) string {
 	switch f := n.GetFitness(); {
 	case f.GetDeviceFails():
 		return n.GetStanding() + ", HSM failing"
+	case n.GetBehind():
+		return n.GetStanding() + ", behind"
 	case f.GetDiskSlow():
 		return n.GetStanding() + ", disk slow"
 	}

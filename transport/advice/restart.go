@@ -14,7 +14,7 @@ import (
 // CanRestart returns nil if the cluster keeps its quorum without the node, the other nodes will unseal it again, and no node that
 // waits to be unsealed depends on it. Otherwise it returns an error of kind NotFound, Unavailable (quorum or level) or Sealed.
 // An unfit node may restart even if it stays sealed, unless it is the last that serves. See RestartCaveat.
-// It needs only fields that release 1f413370 reports too, because it is used before the first node is upgraded.
+// The status must come from StatusWithProgress.
 func CanRestart(s *vaultpb.StatusReply, id string) error {
 	refuse := func(k kind.Kind, why string) error {
 		return kind.New(k, fmt.Sprintf("do not restart node %s now: %s", id, why), map[string]string{kind.MetaTry: "conclave status"})
@@ -80,8 +80,11 @@ func quorumWithout(s *vaultpb.StatusReply, id string) string {
 	}
 	why := fmt.Sprintf("%d of %d voters would be left, and a quorum needs %d", left, voters, voters/2+1)
 	why = strings.Join(append([]string{why}, short.Unfit...), "; ")
-	if len(short.Away) > 0 {
-		why += "; not in contact with the leader: " + strings.Join(short.Away, ", ")
+	if len(short.Behind) > 0 {
+		why += "; behind the leader: " + strings.Join(short.Behind, ", ")
+	}
+	if away := slices.DeleteFunc(short.Away, func(id string) bool { return slices.Contains(short.Behind, id) }); len(away) > 0 {
+		why += "; not in contact with the leader: " + strings.Join(away, ", ")
 	}
 	if left < len(others) {
 		why += "; the other voters reach each other only through this node, if at all"

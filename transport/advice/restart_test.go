@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -173,6 +174,7 @@ func TestCanRestart(t *testing.T) {
 		"unknown":           {func(n nodes) { n[0].Id = "other" }, kind.ExitNotFound},
 		"another is down":   {func(n nodes) { n[1].Role = "unreachable" }, kind.ExitUnavailable},
 		"another is cut":    {func(n nodes) { n[1].Standing = "no lease" }, kind.ExitUnavailable},
+		"another is behind": {func(n nodes) { n[1].Behind = true }, kind.ExitUnavailable},
 		"it is the relay":   {func(n nodes) { cut(n, "0") }, kind.ExitUnavailable},
 		"another relays":    {func(n nodes) { cut(n, "3") }, kind.ExitOK},
 		"its link is cut":   {func(n nodes) { n[1].Links = []*vaultpb.NodeLink{{To: "0", Silent: true, Via: "2"}} }, kind.ExitOK},
@@ -227,6 +229,31 @@ func TestCanRestartWeighsFitness(t *testing.T) {
 		if caveat := advice.RestartCaveat(s, "2"); err == nil && (caveat != "") != c.caveat {
 			t.Errorf("%s: the caveat is %q", name, caveat)
 		}
+	}
+}
+
+// TestCanRestartComparesIndexes gives statuses as 1.0.0-rc.1 does, which marks no node as behind.
+func TestCanRestartComparesIndexes(t *testing.T) {
+	for name, c := range map[string]struct {
+		applies uint64 // entries that node 1 applies between two readings
+		refusal string
+	}{"busy": {applies: 100}, "stuck": {refusal: "behind the leader: 1"}} {
+		synctest.Test(t, func(t *testing.T) {
+			readings := uint64(0)
+			s, err := advice.StatusWithProgress(t.Context(), func() (*vaultpb.StatusReply, error) {
+				readings++
+				s := healthyPods(3).status()
+				s.Nodes[0].Applied, s.Nodes[1].Applied, s.Nodes[2].Applied = 990+100*readings, 700+c.applies*readings, 1000+100*readings
+				s.Nodes[1].Sealed, s.Nodes[1].Standing = true, "sealed"
+				return s, nil
+			})
+			if err == nil {
+				err = advice.CanRestart(s, "0")
+			}
+			if (err == nil) != (c.refusal == "") || err != nil && !strings.HasSuffix(err.Error(), c.refusal) {
+				t.Errorf("%s: %v, want %q", name, err, c.refusal)
+			}
+		})
 	}
 }
 

@@ -96,7 +96,7 @@ func nodeStatusToPB(n members.NodeStatus) *vaultpb.NodeStatus {
 		AnchorTrouble: n.AnchorTrouble,
 		TangAddr:      n.TangAddr,
 		Seal:          string(n.Seal), Network: n.Network.Setting, AcrossSites: n.Network.AcrossSites, Links: each(n.Network.Links, nodeLinkToPB),
-		Fitness: fitnessToPB(n.Fitness), HostChecks: each(n.HostChecks, hostCheckToPB),
+		Fitness: fitnessToPB(n.Fitness), Behind: n.Behind, HostChecks: each(n.HostChecks, hostCheckToPB),
 	}
 }
 

@@ -79,6 +79,7 @@ var conditionTitles = map[string]string{
 	"usage-log-full": "A usage log is running out of room", "drills-overdue": "Custodians' drills are overdue",
 	"roster-outdated": "The roster of nodes is out of date", "backup-failed": "The latest backup failed",
 	"backup-old": "A backup is overdue", "hsm-failing": "An HSM is failing", "disk-slow": "A disk is slow",
+	"consensus-trouble": "A node is behind the leader",
 }
 
 // titleOf returns the one line that stands for a condition; "" if its own first line does.

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-vault/conclave/vault"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/identity/members"
 )
 
 // TestANodeThatCannotCatchUpSaysSo: it knows how far the others are and does not get there, so its "not found" would be no
@@ -66,5 +67,41 @@ func TestALoneNodeSaysWhoIsMissing(t *testing.T) {
 		w.within(5*time.Second, "it names the others", func() bool {
 			return strings.Contains(alone.vault.Members.Leaderless(w.ctx()), "1 of 3 voters answer, and 2 must. Missing: n1, n3.")
 		})
+	})
+}
+
+func TestAVoterThatDoesNotKeepUpDoesNotCount(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		leader := w.unsealed(3)
+		stuck, other := w.followers()[0], w.followers()[1]
+		wantBehind := func(want fsm.NodeID) {
+			t.Helper()
+			for _, asked := range w.live() {
+				for _, n := range w.status(asked).Nodes {
+					if n.Behind != (n.ID == want) {
+						t.Errorf("the status of %s has behind=%t for %s", asked.id, n.Behind, n.ID)
+					}
+				}
+			}
+		}
+		w.create(leader, "first", hsm.Ed25519) // the followers have not heard of this commit yet
+		wantBehind("")
+
+		w.gates[stuck.id].close()
+		defer w.gates[stuck.id].reopen()
+		w.create(leader, "second", hsm.Ed25519)
+		wantBehind(stuck.id)
+		removal := members.NodeChange{Node: other.id, Action: members.NodeRemoveIfSafe}
+		_, err := leader.vault.Members.ChangeNode(w.ctx(), w.admin, request(), removal)
+		if err == nil || !strings.Contains(err.Error(), "until "+string(stuck.id)+" has caught up") {
+			t.Errorf("the removal: %v", err)
+		}
+
+		w.gates[stuck.id].reopen()
+		wantBehind("")
 	})
 }

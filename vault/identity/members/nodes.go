@@ -108,7 +108,7 @@ func (k *Keeper) majorityStays(ctx context.Context, leaving fsm.NodeID) error {
 	if n, member := s.Node(leaving); !member || n.RemovedAt != 0 {
 		return nil // a repeated request gets its first answer, and the state machine refuses any other
 	}
-	nodes, _ := k.ask(ctx, s)
+	nodes, _ := k.askWithProgress(ctx, s, StatusQuery{SkipDigests: true})
 	_, led := k.plane.Proposer.Leader()
 	leader := topology.Leader{Known: led, Term: k.plane.Proposer.Term()}
 	stay, short := 0, topology.Shortfall{}
@@ -130,7 +130,7 @@ func (k *Keeper) majorityStays(ctx context.Context, leaving fsm.NodeID) error {
 }
 
 func (n NodeStatus) asVoter() topology.Voter {
-	v := topology.Voter{ID: string(n.ID), Unreachable: n.Role == unreachable, NoLease: n.Standing == noLease, Term: n.Term}
+	v := topology.Voter{ID: string(n.ID), Unreachable: n.Role == unreachable, NoLease: n.Standing == noLease, Behind: n.Behind, Term: n.Term}
 	if n.Fitness != nil {
 		v.Fitness = *n.Fitness
 	}

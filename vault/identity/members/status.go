@@ -154,6 +154,8 @@ type NodeStatus struct {
 	Network topology.View `cbor:"network"`
 	// Fitness is added by the node that was asked, from the views of all nodes; nil if it is unknown.
 	Fitness *topology.Fitness `cbor:"-"`
+	// Behind is added by the node that was asked: this node answers, but does not keep up with the leader.
+	Behind bool `cbor:"-"`
 	// HostChecks are empty unless the query asks for them, and for a node of release 0.5 or older.
 	HostChecks []HostCheck `cbor:"host_checks,omitempty"`
 	// Backup is nil where the node makes none.
@@ -250,7 +252,7 @@ func (k *Keeper) StatusFor(ctx context.Context, c policy.Principal, q StatusQuer
 		st.Replicas = k.cfg.Replicas.Compare(ctx)
 	}
 	var disowned disowning
-	st.Nodes, disowned = k.askFor(ctx, s, q)
+	st.Nodes, disowned = k.askWithProgress(ctx, s, q)
 	for _, n := range st.Nodes {
 		if lease := n.Network.Lease; lease != 0 {
 			st.Lease = min(cmp.Or(st.Lease, lease), lease)

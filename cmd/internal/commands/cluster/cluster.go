@@ -258,7 +258,8 @@ var nodeOrders = []nodeOrder{
 			"the node (conclave ceremony roster --leave-out).\n\n" +
 			"The removal completes only when a majority of the remaining voters responds. Until then, the quorum depends on the node " +
 			"that is leaving. The command therefore refuses such a removal, and changes nothing, unless you pass --force or " +
-			"--stolen. As in conclave node can-restart, a voter with a failing HSM or a stalled disk does not count.\n\n" +
+			"--stolen. As in conclave node can-restart, a voter does not count if it is behind the leader, or has a failing HSM or a " +
+			"stalled disk.\n\n" +
 			"With --stolen, the command waits for neither receipts nor a new roster, " +
 			"and reports what an attacker who has the machine may know.",
 		action: vaultpb.NodeAction_NODE_ACTION_REMOVE, reason: true,

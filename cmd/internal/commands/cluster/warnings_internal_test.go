@@ -54,6 +54,7 @@ func TestARemovalCountsTheVotersThatARestartCounts(t *testing.T) {
 		"failing HSM":  {&vaultpb.NodeStatus{Term: 2, Fitness: &vaultpb.NodeFitness{DeviceFails: true}}, "add a node first"},
 		"stalled disk": {&vaultpb.NodeStatus{Term: 2, Fitness: &vaultpb.NodeFitness{DiskStalled: true}}, "its disk is stalled"},
 		"earlier term": {&vaultpb.NodeStatus{Term: 1}, "until n3 is back"},
+		"behind":       {&vaultpb.NodeStatus{Term: 2, Standing: "sealed", Behind: true}, "until n3 has caught up"},
 		"no lease":     {&vaultpb.NodeStatus{Term: 2, Standing: "no lease"}, "until n3 is back"},
 	} {
 		test.third.Id, test.third.Voter = "n3", true
