@@ -177,12 +177,19 @@ groups:
           description: "Run conclave status. See conclave help backup."
 
       - alert: ConclaveNoBackups
-        expr: max by (job) (conclave_node_info) unless on (job) conclave_backup_interval_seconds
+        expr: max by (job) (conclave_node_info) unless on (job) conclave_backup_interval_seconds unless on (job) min by (job) (conclave_backup_declined) == 1
         for: 60m
         labels: {severity: warning}
         annotations:
           summary: "No running node saves backups."
           description: "See conclave help backup. Remove this rule if another program saves them."
+
+      - alert: ConclaveBackupNever
+        expr: min by (job) (conclave_alert{name="backup-never"}) == 1 unless on (job) min by (job) (conclave_backup_declined) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "No node schedules backups, and a key is newer than the last manual backup."
+          description: "Run conclave backup save, or schedule backups. See conclave help backup."
 
       - alert: ConclaveDiskFilling
         expr: conclave_disk_time_left_seconds < 7 * 86400
@@ -481,6 +488,13 @@ groups:
           summary: "addresses-ending: funds at the address of a version that no longer signs are lost; see conclave help pinned-keys."
           description: "Run conclave report calendar --alert addresses-ending."
 
+      - alert: ConclaveWalletRescueUnsafe
+        expr: max by (job) (conclave_alert{name="wallet-rescue-unsafe"}) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "wallet-rescue-unsafe: no rescue can be signed until the approvers agree to another address, because the funds would be lost at this one."
+          description: "Run conclave wallet set-rules NAME --rules FILE."
+
       - alert: ConclaveHostCertificateEnding
         expr: conclave_alert{name="host-certificate-ending"} == 1
         labels: {severity: warning}
@@ -663,13 +677,6 @@ groups:
           summary: "administrator-renewal-due: without an administrator, custodians must meet to appoint one."
           description: "Run conclave client-cert renew."
 
-      - alert: ConclaveBackupNever
-        expr: min by (job) (conclave_alert{name="backup-never"}) == 1
-        labels: {severity: notice}
-        annotations:
-          summary: "backup-never: without a backup, the keys are lost with the cluster."
-          description: "Run conclave help backup."
-
       - alert: ConclaveVersionsEnding
         expr: max by (job) (conclave_alert{name="versions-ending"}) == 1
         labels: {severity: notice}
@@ -741,7 +748,7 @@ groups:
           description: "Run conclave node undrain NODE."
 
       - alert: ConclaveUnlistedAlert
-        expr: max by (job, name, severity) (conclave_alert{name!~"no-node-serves|level-too-low|node-alone|node-gone|node-sealed|module-hung|key-damaged|integrity-failed|hsm-failing|disk-slow|tree-differs|state-damaged|replicas-differ|disk-full|clock-wrong|usage-log-full|usage-log-summarised|usage-log-cut|logs-filling|receiver-behind|refusals-repeated|backup-failed|backup-old|keys-not-backed-up|node-certificate-ending|authority-ending|administrator-ending|clients-ending|approvers-ending|external-cas-ending|kmip-clients-ending|kmip-duplicate-names|aws-credentials-ending|aws-mac-keys-rotating|addresses-ending|host-certificate-ending|keys-ending|versions-ending-in-use|decryption-ending|decryption-ended|versions-running-out|keys-stolen-twins|issuers-ending|issuers-stopped|issuers-without-crl|issuers-same-subject|issuers-addresses-open|issuers-distrusted|rotations-overdue|steps-stuck|drills-overdue|renewals-blocked|reviews-overdue|approvals-waiting|master-exposed|shares-inconsistent|node-no-lease|consensus-trouble|restart-needs-custodians|keys-held|destruction-held|versions-kept|restriction-unheard|network-timers-short|datacenter-mislabelled|link-relayed|link-impaired|dns-failing|network-timers-long|node-restarted|master-missing|master-rotation-unfinished|keys-running-out|roster-outdated|administrator-renewal-due|backup-never|versions-ending|versions-ended|destruction-coming|destruction-done|keys-lapsed|clients-lapsed|identities-running-out|roots-ending|key-compromised|node-drained"}) == 1
+        expr: max by (job, name, severity) (conclave_alert{name!~"no-node-serves|level-too-low|node-alone|node-gone|node-sealed|module-hung|key-damaged|integrity-failed|hsm-failing|disk-slow|tree-differs|state-damaged|replicas-differ|disk-full|clock-wrong|usage-log-full|usage-log-summarised|usage-log-cut|logs-filling|receiver-behind|refusals-repeated|backup-never|backup-failed|backup-old|keys-not-backed-up|node-certificate-ending|authority-ending|administrator-ending|clients-ending|approvers-ending|external-cas-ending|kmip-clients-ending|kmip-duplicate-names|aws-credentials-ending|aws-mac-keys-rotating|addresses-ending|wallet-rescue-unsafe|host-certificate-ending|keys-ending|versions-ending-in-use|decryption-ending|decryption-ended|versions-running-out|keys-stolen-twins|issuers-ending|issuers-stopped|issuers-without-crl|issuers-same-subject|issuers-addresses-open|issuers-distrusted|rotations-overdue|steps-stuck|drills-overdue|renewals-blocked|reviews-overdue|approvals-waiting|master-exposed|shares-inconsistent|node-no-lease|consensus-trouble|restart-needs-custodians|keys-held|destruction-held|versions-kept|restriction-unheard|network-timers-short|datacenter-mislabelled|link-relayed|link-impaired|dns-failing|network-timers-long|node-restarted|master-missing|master-rotation-unfinished|keys-running-out|roster-outdated|administrator-renewal-due|versions-ending|versions-ended|destruction-coming|destruction-done|keys-lapsed|clients-lapsed|identities-running-out|roots-ending|key-compromised|node-drained"}) == 1
         labels: {severity: "{{ $labels.severity }}"}
         annotations:
           summary: "A node has raised the alert {{ $labels.name }}, for which this file has no rule."
