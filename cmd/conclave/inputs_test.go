@@ -54,7 +54,7 @@ hsm: {pin: {file: n1.pin}, soft: {argon2: {passes: 1, memory_kib: 020000, thread
 		_, _, code := s.try("status --addr "+r.Addrs[0]+" --cacert admin/ca.crt --cert admin/admin.crt --key admin/admin.key", nil)
 		return code == 0
 	})
-	const want = `warning: n1.yaml: line 5: memory_kib: "020000" is not a whole number like 100000; it is read as 8192`
+	const want = `warning: n1.yaml: line 6: memory_kib: "020000" is not a whole number like 100000; it is read as 8192`
 	if said := string(s.read("output")); !strings.Contains(said, want) {
 		t.Errorf("no warning in:\n%s", said)
 	}

@@ -105,8 +105,13 @@ func (c *company) applyShippedPolicy() {
 	for _, name := range []string{"app", "alice", "bob", "carol"} {
 		c.client(fsm.RoleUser, name)
 	}
-	withoutRules, _, _ := strings.Cut(string(shipped), "\napprovals:")
-	for _, content := range []string{withoutRules, string(shipped)} {
+	grants := "\ngrants:\n"
+	for _, a := range c.applications { // apply fails for a grant that the file lacks
+		grants += fmt.Sprintf("  - {who: %s, actions: [%s], path: '*'}\n", a.name, applicationActions)
+	}
+	whole := strings.Replace(string(shipped), "\ngrants:\n", grants, 1)
+	withoutRules, _, _ := strings.Cut(whole, "\napprovals:")
+	for _, content := range []string{withoutRules, whole} {
 		path := filepath.Join(c.dir, "policy.yaml")
 		c.must(os.WriteFile(path, []byte(content), 0o600))
 		c.wantExit(0, "apply -f "+path+" --yes --change-rights")

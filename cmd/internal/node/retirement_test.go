@@ -113,11 +113,14 @@ func foundCompany(w *world, random *rand.Rand, nodes int) *company {
 	}
 	c.renewCertificates()
 	for _, a := range c.applications {
-		c.do("grant " + a.name + " encrypt,decrypt,rewrap,sign,verify,mac,verify-mac,encapsulate,decapsulate,issue,export,kmip-get *")
+		c.do("grant " + a.name + " " + applicationActions + " *")
 	}
 	c.createClasses()
 	return c
 }
+
+// applicationActions are what each application may do with every key.
+const applicationActions = "encrypt,decrypt,rewrap,sign,verify,mac,verify-mac,encapsulate,decapsulate,issue,export,kmip-get"
 
 func (c *company) state() *fsm.State { return c.leader().replica.State() }
 

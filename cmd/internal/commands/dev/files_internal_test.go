@@ -117,6 +117,7 @@ func TestConfigurations(t *testing.T) {
 					API: config.API{Bind: p.API, Advertise: p.API}, Cluster: config.Endpoint{Bind: p.Cluster, Advertise: p.Cluster},
 					Gossip: config.Endpoint{Bind: p.Gossip, Advertise: p.Gossip}, Peers: map[string]string{other.ID: other.Cluster},
 					HSM: config.HSM{Type: "soft", PIN: config.PIN{File: l.secret(p.ID + ".pin")}}, Log: config.Log{Level: "info", Format: "text"},
+					Backup: config.Backup{None: true},
 				}
 				if i != 0 {
 					want.Join.TokenFile = l.secret(p.ID + ".token")
