@@ -63,6 +63,9 @@ func (e *Env) Print(v any) error {
 	case e.Structured():
 		return e.PrintTree(o)
 	}
+	if status, ok := v.(*vaultpb.StatusReply); ok && status.GetRotation() != nil {
+		o = o.Set("rotation", describeRotation(status.GetRotation()))
+	}
 	l := e.Look()
 	if !l.Wide {
 		if o = brief(v, o); len(o) == 0 {
@@ -124,6 +127,18 @@ func brief(answer any, o Object) Object {
 		text := Look{Wide: true}.Cell(m.Value)
 		return hidden[m.Name] || text == Empty || listed && (value == "" || value == text)
 	})
+}
+
+// describeRotation is brief, because the status has a warning that says what an unfinished rotation waits for.
+func describeRotation(r *vaultpb.Rotation) string {
+	former := fmt.Sprint("master key generation ", r.GetFormerGeneration())
+	switch {
+	case fsm.Step(r.GetStep()) != fsm.StepDone:
+		return former + " is being replaced (step: " + r.GetStep() + ")"
+	case len(r.GetExcept()) > 0:
+		return former + " is erased, except on " + strings.Join(r.GetExcept(), ", ")
+	}
+	return former + " is erased"
 }
 
 // withNetwork adds to a status what the nodes report about the network, in words.

@@ -46,6 +46,17 @@ var statusTable = Layout{
 		As("at", "digest_index"), As("release", "version"), At("seal"), protectionColumn, At("hsm"), At("hsm_library"), At("error")),
 }
 
+var alertTable = Layout{
+	Brief: ColumnsOf("name", "severity", "node", "since", "what"),
+	Wide:  append(ColumnsOf("name", "severity", "node", "since", "what", "why", "next"), Column{"EVENT", eventID}),
+}
+
+// eventID is what acknowledges an alert about misuse. It returns any as every Column does.
+func eventID(alert Object) any {
+	event, _ := alert.Get("event").(Object)
+	return event.Get("id")
+}
+
 // KeyState is the standing of a key's primary version, followed by the other versions that need attention.
 func KeyState(o Object) any {
 	state := TextOf(o.Get("state"))
@@ -300,7 +311,7 @@ func tables(answer any) map[string]Layout {
 	case *vaultpb.IssuerReply:
 		return map[string]Layout{"certificates": authorityTable, "templates": templateTable}
 	case *vaultpb.StatusReply:
-		return map[string]Layout{"nodes": statusTable}
+		return map[string]Layout{"nodes": statusTable, "alerts": alertTable}
 	case *vaultpb.CheckClassReply:
 		return map[string]Layout{"breaks": effectTable, "follows": effectTable}
 	}
