@@ -211,6 +211,10 @@ func (b *Backups) events(ctx context.Context, leaf, size uint64) iter.Seq2[[]byt
 	return func(yield func([]byte, error) bool) {
 		for leaf < size {
 			found, err := b.journal.Read(leaf, eventsAtOnce, bytesAtOnce)
+			if len(found) == 0 {
+				b.awaitEvent(ctx, leaf)
+				found, err = b.journal.Read(leaf, eventsAtOnce, bytesAtOnce)
+			}
 			if err == nil {
 				err = ctx.Err()
 			}

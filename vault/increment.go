@@ -8,8 +8,10 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 )
 
-// SaveBase writes a full backup, as SaveOwn does. It also returns the Base that SaveIncrement needs to write increments to that backup.
+// SaveBase writes a full backup, as SaveOwn does, but first lets the node catch up. It also returns the Base that SaveIncrement needs to
+// write increments to that backup.
 func (b *Backups) SaveBase(ctx context.Context, w io.Writer) (backup.Manifest, *backup.Base, error) {
+	b.awaitState(ctx)
 	s, alone, err := b.present(ctx)
 	if err != nil {
 		return backup.Manifest{}, nil, err

@@ -36,6 +36,7 @@ func (n *node) newAlerts() *alert.Watch {
 		f.CPUShortage = cpu.Shortage(time.Now())
 		return f
 	}
+	cfg.IsCurrent = (&freshness{node: n}).check
 	cfg.Outage = func(ctx context.Context) string { return n.vault.Members.Outage(ctx) } // the vault is made later
 	if len(n.feeds) > 0 {
 		cfg.Record = n.recordAlert
@@ -78,8 +79,12 @@ func (n *node) facts() alert.Facts {
 	unsealed := !n.cfg.Witness && n.vault.Seal.Unsealed(s) == nil
 	f.NoLease = unsealed && member && s.Standing(self) == fsm.StandingServing && n.vault.Seal.Ready() != nil
 	// While elections follow each other, a node has a leader for moments, and none that lasts until it has a lease.
-	term := n.cluster.Term()
-	f.Leaderless = n.termSeen.Swap(term) != term && f.NoLease || f.Leaderless
+	var ledTerm uint64
+	if led {
+		ledTerm = n.cluster.Term()
+	}
+	f.NewLeader = n.ledTerm.Swap(ledTerm) != ledTerm && led
+	f.Leaderless = !led || (f.NewLeader && f.NoLease)
 	f.NoRestart = unsealed && n.vault.Seal.RestartTrouble() != ""
 	f.ConsensusTrouble, f.MayDecrypt = plane.Proposer.Trouble() != nil, len(control.Holding(s))
 	f.Manual, f.BackupsDeclined = n.lastManualBackup(), n.cfg.Backup.None

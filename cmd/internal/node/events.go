@@ -13,11 +13,21 @@ import (
 
 // announceEvents tells the receivers of events of misuse until ctx ends.
 func (n *node) announceEvents(ctx context.Context) error {
+	fresh := freshness{node: n}
+	var checked uint64 // the index of the last state that was current; an idle cluster need not ask its leader twice a second
 	cfg := alert.AnnouncerConfig{File: filepath.Join(n.cfg.DataDir, datadir.AnnouncedFile), Logger: n.log, State: func() *fsm.State {
-		if s := n.replica.State(); s.Initialised() && n.replica.Complete(s) == nil {
-			return s
+		s := n.replica.State()
+		if s.Applied() != checked {
+			if !fresh.check(ctx) {
+				return nil
+			}
+			s = n.replica.State()
+			checked = s.Applied()
 		}
-		return nil
+		if !s.Initialised() || n.replica.Complete(s) != nil {
+			return nil
+		}
+		return s
 	}}
 	if len(n.feeds) > 0 {
 		cfg.Record = n.recordEvent

@@ -75,7 +75,7 @@ type node struct {
 	backups    *autobackup.Schedule // nil: this node makes none
 	feeds      feed.Feeds           // one for each receiver
 	alerts     *alert.Watch
-	termSeen   atomic.Uint64 // at the last call of facts
+	ledTerm    atomic.Uint64 // at the last call of facts; 0 if the node knew no leader
 	api        *transport.Server
 	archiver   *archive.Archiver // nil: this node has no archive
 	health     *nodesocket.Server

@@ -87,18 +87,31 @@ func TestEndlessElectionsRaiseASteadyAlert(t *testing.T) {
 		first := w.unsealed(3)
 		w.net.LayOut(farthest, []string{"n1"}, []string{"n2"}, []string{"n3"})
 		time.Sleep(30 * time.Second)
-		// Raft's timers are random, so in about one run of fifty the alert clears for a while.
-		const seconds = 120
-		raised := 0
-		for range seconds {
-			if slices.ContainsFunc(first.alerts.Raised(), func(a alert.Alert) bool { return a.Name == "node-alone" }) {
-				raised++
-			}
-			time.Sleep(time.Second) // of the bubble's clock
-		}
-		if raised < seconds*2/3 {
-			t.Errorf("the alert was raised for %d of %d seconds", raised, seconds)
-		}
+		w.never(2*time.Minute, "no alert", func() bool {
+			return !slices.ContainsFunc(first.alerts.Raised(), func(a alert.Alert) bool { return a.Name == "node-alone" })
+		})
 		w.net.LayOut(clustertest.RoundTrips{{0}}, []string{"n1", "n2", "n3"})
+	})
+}
+
+func TestALinkThatReturnsForMomentsDoesNotClearTheAlert(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		w.unsealed(3)
+		alone := w.node("n3").raises("node-alone")
+		cleared := func() bool { return !alone() }
+		w.isolate("n3")
+		w.within(20*time.Second, "the alert", alone)
+		for range 5 { // a round takes 12 seconds, so the node's checks fall into every part of it
+			w.rejoin("n3")
+			w.never(4*time.Second, "it clears while the link is back", cleared)
+			w.isolate("n3")
+			w.never(8*time.Second, "it clears while the link is down", cleared)
+		}
+		w.rejoin("n3")
+		w.within(30*time.Second, "it clears once the link stays", cleared)
 	})
 }

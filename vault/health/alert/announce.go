@@ -43,7 +43,7 @@ type Message struct {
 
 // AnnouncerConfig is the configuration of an Announcer.
 type AnnouncerConfig struct {
-	// State returns nil while the node has not applied all that it once had.
+	// State returns nil while the node is catching up.
 	State func() *fsm.State
 	// Record makes a message durable for the receivers. If it returns false, it is called again. nil: the node has no receivers.
 	Record func(ctx context.Context, m Message, raised bool) bool

@@ -34,6 +34,8 @@ type Facts struct {
 	Summarised                    string   // whose uses the usage log has only summaries of
 	Clock                         string   // and of its clock; the leader, of all clocks
 	Receivers                     int      // that are behind
+	// NewLeader reports that the node has a leader which it did not have, in the same term, at the previous look.
+	NewLeader bool
 	// RefusedLeader reports that a member was elected without entries that this node knows to be committed.
 	RefusedLeader bool
 	// Shares describes the inconsistency that the node found when it combined the current shares.
@@ -117,6 +119,9 @@ type Rule struct {
 	what       func(Facts) string // the predicate: it describes the condition, or returns ""
 	// unknown reports that the node cannot judge yet, so the alert stays as its last process left it. It may be nil.
 	unknown func(Facts) bool
+	// observed marks an alert about the cluster that rests on what the nodes report, and not on the replicated state. A node that is
+	// catching up can judge it.
+	observed bool
 	// gathered: it needs the answers of all nodes, so it is evaluated only for a status. Receivers and metrics do not have it.
 	gathered bool
 	// unanimous: a node knows only its own part, so the condition holds only if every node raises it. Receivers are not told.
@@ -205,8 +210,9 @@ var overseers, custodial = []fsm.Action{fsm.ReadLog}, []fsm.Action{fsm.ReadLog, 
 
 // Rules are all alerts. Names never change, because people's scripts and dashboards have them.
 var Rules = []Rule{
-	{Name: NoNodeServes, Severity: Critical, Cluster: true, hold: lookEvery / 2, // two looks in a row, which an election does not cause
-		Why: "nothing can be signed or decrypted", Next: "conclave status", what: func(f Facts) string { return f.Outage }},
+	{Name: NoNodeServes, Severity: Critical, Cluster: true, observed: true,
+		hold: lookEvery / 2, // two looks in a row, which an election does not cause
+		Why:  "nothing can be signed or decrypted", Next: "conclave status", what: func(f Facts) string { return f.Outage }},
 	{Name: LevelTooLow, Severity: Critical, Cluster: true,
 		Why:  "it serves no application, and runs no schedule, until the level is raised",
 		Next: fmt.Sprint("conclave level raise ", fsm.ServingLevel),
@@ -215,6 +221,8 @@ var Rules = []Rule{
 		}},
 	{Name: "node-alone", Severity: Critical, hold: 10 * time.Second,
 		Why: "without a leader it soon stops using keys, and cannot accept changes", Next: "conclave status",
+		// A leader or a link that returns for a few seconds neither ends an outage nor postpones its alert.
+		calm: 15 * time.Second, unknown: func(f Facts) bool { return f.NewLeader && !f.Leaderless },
 		what: func(f Facts) string {
 			return when(f.Leaderless, "%s", cmp.Or(f.AddressConflict, "the node reaches no leader"))
 		}},
@@ -232,9 +240,9 @@ var Rules = []Rule{
 	{Name: IntegrityFailed, Severity: Critical,
 		Why: "the result was withheld, but the node's memory, processor or HSM is faulty", Next: "conclave help integrity-failed",
 		what: func(f Facts) string { return f.Fault }},
-	{Name: HSMFailing, Severity: Critical, Cluster: true,
+	{Name: HSMFailing, Severity: Critical, Cluster: true, observed: true,
 		Why: "that node cannot reliably use keys or accept connections", Next: "conclave help monitoring", what: failingHSMs},
-	{Name: DiskSlow, Severity: Warning, Cluster: true,
+	{Name: DiskSlow, Severity: Warning, Cluster: true, observed: true,
 		Why:  "revocations and elections may have to wait for that disk; CPU throttling can look the same",
 		Next: "conclave help monitoring", what: slowDisks},
 	{Name: TreeDiffers, Severity: Critical, Next: "conclave help history-differs",
@@ -247,7 +255,7 @@ var Rules = []Rule{
 		Why: "the node saves no snapshot or backup, and erasures wait for it. A restart repairs it: restart one node at a time, " +
 			"after conclave node can-restart NODE",
 		what: func(f Facts) string { return when(f.RecordDamaged, "a record in the node's memory is damaged") }},
-	{Name: ReplicasDiffer, Severity: Critical, Cluster: true, Next: "conclave help replicas-differ",
+	{Name: ReplicasDiffer, Severity: Critical, Cluster: true, observed: true, Next: "conclave help replicas-differ",
 		Why: "at least one group has a damaged record, and that may be the majority; save and rehearse a backup from each group " +
 			"before you restart or replace a node",
 		unknown: func(f Facts) bool { return f.NotCompared },

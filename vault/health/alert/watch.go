@@ -23,6 +23,8 @@ const (
 // Config of a Watch.
 type Config struct {
 	Facts func() Facts
+	// IsCurrent reports whether the node has caught up with the cluster. It is called before Facts, and may wait briefly. nil: it has.
+	IsCurrent func(context.Context) bool
 	// Outage asks the other nodes for Facts.Outage. It is called only while this node has a leader and cannot use keys. nil: it is not.
 	Outage func(context.Context) string
 	// Record makes a change durable for the receivers. If it returns false, it is called again at the next look. nil: the node has no receivers.
@@ -104,6 +106,10 @@ func (w *Watch) Run(ctx context.Context) error {
 
 // look measures how long something lasts by the monotonic clock, and dates by the cluster's.
 func (w *Watch) look(ctx context.Context) {
+	current := w.cfg.IsCurrent == nil || w.cfg.IsCurrent(ctx)
+	if ctx.Err() != nil {
+		return
+	}
 	f := w.cfg.Facts()
 	if w.cfg.Outage != nil && (f.Sealed || f.NoLease) {
 		if f.Outage = w.outage(ctx, f.Leaderless); ctx.Err() != nil {
@@ -112,7 +118,7 @@ func (w *Watch) look(ctx context.Context) {
 	}
 	w.refused = append(w.refused[max(0, len(w.refused)-int(RefusalsWithin/lookEvery)):], f.Refused)
 	f.Refused -= w.refused[0]
-	if began := time.Now(); f.Complete && !began.Before(w.datesRest) {
+	if began := time.Now(); f.Complete && current && !began.Before(w.datesRest) {
 		if w.dates = findDates(f.State, f.Now); time.Since(began) >= quick {
 			w.datesRest = began.Add(slowEvery)
 		}
@@ -120,7 +126,8 @@ func (w *Watch) look(ctx context.Context) {
 	f.dates = w.dates
 	for i, r := range Rules {
 		s, now := &w.rules[i], time.Now()
-		cannotJudge := r.Cluster && !f.Complete || r.unknown != nil && r.unknown(f)
+		lacksState := !f.Complete || (!current && !r.observed)
+		cannotJudge := r.Cluster && lacksState || r.unknown != nil && r.unknown(f)
 		if !r.Watched() || cannotJudge || now.Before(s.rests) {
 			continue
 		}
