@@ -335,7 +335,7 @@ type KeyVersion struct {
 	// Aliases are other values of materialHash by which a secret may have twins: with the other Exportable if it was imported, and under former masters.
 	// They outlive the material only beside Tainted.
 	Aliases [][]byte `cbor:"24,keyasint,omitempty"`
-	// SignaturesRefused: the version is compromised, and verifies no signature or MAC, not even with a warning. It is never taken back.
+	// SignaturesRefused: the version is compromised, and verifies no signature or MAC, not even with a reason. It is never taken back.
 	SignaturesRefused bool `cbor:"25,keyasint,omitempty" level:"3"`
 	// Held is set while the destruction has no date because the version is in use.
 	Held *HeldDestruction `cbor:"26,keyasint,omitempty" level:"4"`

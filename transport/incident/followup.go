@@ -78,7 +78,7 @@ func (in *inquiry) offerRefusal() {
 	case len(versions) > 1:
 		in.yours("refuse", revoke("N")+"   # for N = "+strings.Join(versions, ", "))
 	case !slices.ContainsFunc(in.key.GetVersions(), (*vaultpb.KeyVersion).GetSignaturesRefused):
-		in.yours("refuse", "add --refuse-signatures to the report, or the attacker's signatures verify here with a warning")
+		in.yours("refuse", "add --refuse-signatures to the report only if no old signature may verify again, even with a reason")
 	}
 }
 

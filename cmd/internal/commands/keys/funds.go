@@ -2,6 +2,7 @@ package keys
 
 import (
 	"context"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault/health/calendar"
 )
 
 func fundsMovedFlag(c *cobra.Command, moved *bool) {
@@ -39,4 +41,12 @@ func checkFunds(ctx context.Context, c *client.Client, req *vaultpb.ChangeKeyReq
 	}
 	return kind.New(kind.KeyState, "nothing was changed: "+risk,
 		map[string]string{kind.MetaTry: "--funds-moved, once they are moved; to stop the key until then: " + suspend})
+}
+
+// checkFundsAt is checkFunds for a deactivation after a delay. A later date passes, because the alert addresses-ending announces it.
+func checkFundsAt(ctx context.Context, c *client.Client, name string, version uint32, delay time.Duration) error {
+	if delay >= calendar.Month {
+		return nil
+	}
+	return checkFunds(ctx, c, &vaultpb.ChangeKeyRequest{Name: name, Version: version, Action: vaultpb.KeyAction_KEY_ACTION_DEACTIVATE})
 }

@@ -195,6 +195,9 @@ func (in *response) report(ctx context.Context) error {
 		err = in.step(ctx, rotate, what, func() (*vaultpb.KeyReply, error) {
 			return in.client.RotateKey(ctx, &vaultpb.RotateKeyRequest{Name: name})
 		})
+		if err != nil {
+			err = fmt.Errorf("the compromise of %s is recorded, but the key was not rotated (%s): %w", name, rotate.GetCommand(), err)
+		}
 	}
 	var revocations []incident.Revocation
 	var unrevoked error

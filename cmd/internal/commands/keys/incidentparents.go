@@ -64,7 +64,7 @@ func (in *response) revokeAtParents(ctx context.Context) ([]incident.Revocation,
 // notRevoked keeps the exit code of the cause.
 func (in *response) notRevoked(cause error, commands []string) error {
 	why := fmt.Sprintf("the compromise of %s is recorded, but its revocation is not in force at every parent: %s. Do not repeat "+
-		"conclave incident with --reason, which would record the new version as compromised too. Have someone who may revoke at "+
+		"conclave incident with --reason, which would record any new version as compromised too. Have someone who may revoke at "+
 		"the parent run: %s", in.key.GetName(), cli.OneLine(cause.Error()), strings.Join(commands, "; "))
 	return kind.New(kind.Of(cause), why, nil)
 }

@@ -26,7 +26,7 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 	var unlink []string
 	var owner string
 	var users userChange
-	var decoy bool
+	var decoy, moved bool
 	var preview impact.Preview
 	c := keyArg(e, "update", "Change a key's labels, description, purpose, links, owner and schedule", func(
 		cmd *cobra.Command, c *client.Client, name string,
@@ -51,7 +51,13 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 		}
 		req.Name, req.RequestId = name, e.Flags.RequestID
 		if at := req.GetDeactivateAt(); at != nil {
-			impact.WarnOfDeactivation(cmd.Context(), e, c, name, datedVersion(cmd.Context(), c, req), at.AsTime())
+			version := datedVersion(cmd.Context(), c, req)
+			if !moved {
+				if err := checkFundsAt(cmd.Context(), c, name, version, at.AsTime().Sub(e.Look().Now)); err != nil {
+					return err
+				}
+			}
+			impact.WarnOfDeactivation(cmd.Context(), e, c, name, version, at.AsTime())
 		}
 		if preview.Dry {
 			previewAddressRisk(cmd.Context(), e, c, req)
@@ -74,6 +80,7 @@ func keyUpdate(e *cli.Env) *cobra.Command {
 	})
 	plan.add(c)
 	preview.Flag(c)
+	fundsMovedFlag(c, &moved)
 	s := c.Flags()
 	listflag.Var(s, &users.add, "add-user", "`name` of a user to add to the key's users; repeatable")
 	listflag.Var(s, &users.remove, "remove-user", "`name` of a user to remove from the key's users; repeatable")
