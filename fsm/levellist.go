@@ -176,6 +176,7 @@ const (
 	// StableMACLevel is the feature level from which replicas refuse the rotation of an HMAC key by a built-in class: see stablemac.go.
 	StableMACLevel = 7
 
-	// stolenMasterLevel is the feature level from which the removal of a stolen node is recorded in Master.Stolen.
+	// stolenMasterLevel is the feature level from which the removal of a stolen node is recorded in Master.Stolen, and from
+	// which a node can be reported as stolen while it is being removed.
 	stolenMasterLevel = 7
 )

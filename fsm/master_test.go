@@ -548,6 +548,21 @@ func TestAStolenNodeExposesTheMasterUntilItIsRotated(t *testing.T) {
 	s.finishRotation(exposure)
 }
 
+func TestANodeThatIsBeingRemovedCanBeReportedAsStolen(t *testing.T) {
+	s := cluster(t, true)
+	s.raiseTo(fsm.ServingLevel)
+	removal, theft := s.must(fsm.RemoveNode{Node: "n3"}), fsm.RemoveNode{Node: "n3", Stolen: true, Reason: "taken"}
+	s.turnsDown(theft, fsm.CodeConflict, "is being removed")
+	s.raiseTo(fsm.FeatureLevel)
+	s.turnsDown(fsm.RemoveNode{Node: "n3", Stolen: true}, fsm.CodeInvalid, "needs a reason")
+	report := s.must(theft)
+	state := s.m.State()
+	n, _ := state.Node("n3")
+	if master, _ := state.Master(); master.Stolen != "n3" || state.Cluster().Authority.Outlived != report.Index || n.RemovedAt != removal.Index {
+		t.Errorf("the stolen node is %q, the CA is %+v, and the removal began at %d", master.Stolen, state.Cluster().Authority, n.RemovedAt)
+	}
+}
+
 func TestAStolenNodeIsRecordedFromLevel7AndSurvivesARestore(t *testing.T) {
 	for level, exposure := range map[uint32]string{6: "", 7: "node n3 was removed as stolen"} {
 		l := afterBackup(t)

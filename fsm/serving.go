@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -181,6 +182,9 @@ type RemoveNode struct {
 
 // apply also takes back the tokens with which the node could come again: whoever removes it decides anew.
 func (c RemoveNode) apply(x *execution) error {
+	if n, _ := x.state.Node(c.Node); n.RemovedAt != 0 && c.Stolen && x.state.FeatureLevel() >= stolenMasterLevel {
+		return c.reportLeavingNodeStolen(x, n)
+	}
 	n, err := x.member(c.Node)
 	if err != nil {
 		return err
@@ -196,10 +200,8 @@ func (c RemoveNode) apply(x *execution) error {
 		return err
 	}
 	if c.Stolen {
-		detail, x.state.cluster.Authority.Outlived = stolen, x.index
-		if x.state.couldHaveMaster(n) {
-			x.noteStolenMaster(n.ID)
-		}
+		detail = stolen
+		x.noteStolenNode(n)
 	}
 	from := x.state.Standing(n)
 	if n.DrainedAt == 0 {
@@ -214,6 +216,29 @@ func (c RemoveNode) apply(x *execution) error {
 		}
 	}
 	x.abortRostersOf(n.ID)
+	c.revokeSeenTokens(x)
+	return nil
+}
+
+// noteStolenNode records that an attacker may have the node's copies of the cluster's CA key and of the master key.
+func (x *execution) noteStolenNode(n Node) {
+	x.state.cluster.Authority.Outlived = x.index
+	if x.state.couldHaveMaster(n) {
+		x.noteStolenMaster(n.ID)
+	}
+}
+
+// reportLeavingNodeStolen adds what a theft requires to a removal that has not completed. That removal keeps its own barrier.
+func (c RemoveNode) reportLeavingNodeStolen(x *execution, n Node) error {
+	if err := cmp.Or(ValidReason(c.Reason), c.mayLeave(x, n)); err != nil {
+		return err
+	}
+	if err := x.restrictAll(); err != nil {
+		return err
+	}
+	x.noteStolenNode(n)
+	removing := StandingRemoving.String()
+	x.emit(Event{Subject: nodeSubject(n.ID), From: removing, To: removing, Reason: c.Reason, Detail: stolen})
 	c.revokeSeenTokens(x)
 	return nil
 }
