@@ -3,6 +3,7 @@ package commands_test
 import (
 	"bytes"
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -71,6 +72,11 @@ func TestMissingKeysFailVerifyAndRestore(t *testing.T) {
 	run("backup verify "+at("b.backup"), 0, "")
 	run("backup verify -o json "+at("a.backup"), kind.ExitNotVerified, `"keys_missing":true`)
 	run("backup verify "+dir, kind.ExitNotVerified, "a.restrictions shows keys that none of these backups has")
+
+	if err := os.Remove(at("a.backup")); err != nil {
+		t.Fatal(err)
+	}
+	run("backup verify "+dir, kind.ExitNotVerified, "a.restrictions shows a later state")
 
 	run("backup save "+at("c.backup"), 0, "")
 	run("backup verify "+dir, 0, "c.backup reaches furthest")

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-vault/conclave/cmd/internal/node/autobackup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/stall"
-	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
 )
 
@@ -153,6 +153,18 @@ func (c *comparison) readClaims(ctx context.Context, dir string) (claims []claim
 	return claims, nil
 }
 
+// LaterFile returns the file in the folders for which a restore of that state would be refused, or "". It skips damaged files.
+func LaterFile(ctx context.Context, state backup.Manifest, folders []string) string {
+	c := comparison{from: PositionOf(state), genesis: state.Rosters[0]}
+	for _, dir := range folders {
+		c.search(ctx, dir)
+	}
+	if len(c.found) == 0 {
+		return ""
+	}
+	return slices.MinFunc(c.found, furthestFirst).Path
+}
+
 // ErrLoss refuses to begin an epoch without keys or changes that the files at hand show.
 var ErrLoss = errors.New("later keys or changes would be lost")
 
@@ -186,8 +198,8 @@ func (c *comparison) refusal(e Evidence) error {
 		return fmt.Errorf("%w: %s shows that keys or key versions were made after this state (%s). Fetch the newest increment or a "+
 			"newer backup, and restore that. %s", ErrLoss, e.Path, c.from, override)
 	}
-	return fmt.Errorf("%w: %s has a later state (%s) than this one (%s). Keep all files, and restore the backup that reaches furthest "+
-		"(%s). %s", ErrLoss, e.Path, e.Reaches, c.from, suggest.Command("conclave backup verify %s", filepath.Dir(e.Path)), override)
+	return fmt.Errorf("%w: %s has a later state (%s) than this one (%s). Keep all files, and restore %s. If that is missing or "+
+		"damaged, fetch another copy. %s", ErrLoss, e.Path, e.Reaches, c.from, autobackup.BackupOf(e.Path), override)
 }
 
 // judgeLoss compares the survivor with its node's backup directory.

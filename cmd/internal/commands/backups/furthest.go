@@ -35,7 +35,7 @@ func byRestrictions(a, b set) int {
 
 // verifyFurthest checks all backups in paths, and describes the one from which a restore loses least.
 func verifyFurthest(ctx context.Context, env *cli.Env, paths []string, who *custodian.Holder) error {
-	files, err := backupsIn(env, paths)
+	files, folders, err := backupsIn(env, paths)
 	if err != nil {
 		return err
 	}
@@ -64,11 +64,29 @@ func verifyFurthest(ctx context.Context, env *cli.Env, paths []string, who *cust
 			env.Say("%s shows keys that none of these backups has", record)
 			return errKeysMissing(best)
 		}
+		if err := checkNoBackupIsMissing(ctx, sets, folders); err != nil {
+			return err
+		}
 	}
 	if failed := len(files) - len(sets); failed > 0 {
 		return kind.New(kind.NotVerified, fmt.Sprintf("%d of %d backups failed the check, and were not compared", failed, len(files)), nil)
 	}
 	return nil
+}
+
+// checkNoBackupIsMissing fails if a companion file reaches further than all sets, and its backup is not there.
+func checkNoBackupIsMissing(ctx context.Context, sets []set, folders []string) error {
+	best := slices.MaxFunc(sets, byState)
+	later := recovery.LaterFile(ctx, best.State, folders)
+	if later == "" {
+		return nil
+	}
+	missing := autobackup.BackupOf(later)
+	if _, err := os.Stat(missing); err == nil { // a running node has written it since, or it has failed its own check
+		return nil
+	}
+	return kind.New(kind.NotVerified, fmt.Sprintf("%s shows a later state than %s, but its own backup is missing", later, best.path),
+		map[string]string{kind.MetaTry: "fetch " + missing})
 }
 
 // choose names the set with the latest state, and returns its backup.
@@ -93,15 +111,16 @@ func recordOfMissingKeys(sets []set) string {
 	return ""
 }
 
-// backupsIn replaces each directory with the backups at any depth below it, and each companion file with its backup.
-func backupsIn(env *cli.Env, paths []string) (files []string, err error) {
+// backupsIn replaces each directory with the backups at any depth below it, and each companion file with its backup. It also returns the
+// folders that it has searched.
+func backupsIn(env *cli.Env, paths []string) (files, folders []string, err error) {
 	for _, path := range paths {
 		info, err := os.Stat(path)
 		switch {
 		case path == standardStream || (err == nil && !info.IsDir() && !info.Mode().IsRegular()):
-			return nil, cli.BadArgument("a stream cannot be compared with other backups", "save it to a file")
+			return nil, nil, cli.BadArgument("a stream cannot be compared with other backups", "save it to a file")
 		case err != nil:
-			return nil, err
+			return nil, nil, err
 		case !info.IsDir():
 			files = append(files, autobackup.BackupOf(filepath.Clean(path)))
 			continue
@@ -110,18 +129,20 @@ func backupsIn(env *cli.Env, paths []string) (files []string, err error) {
 		err = fs.WalkDir(os.DirFS(path), ".", func(name string, entry fs.DirEntry, err error) error {
 			if err != nil { // such as lost+found
 				env.Say("warning: %s was not fully searched: %v", path, err)
-			} else if !entry.IsDir() && filepath.Ext(name) == ".backup" {
+			} else if entry.IsDir() {
+				folders = append(folders, filepath.Join(path, name))
+			} else if filepath.Ext(name) == ".backup" {
 				files = append(files, filepath.Join(path, name))
 			}
 			return nil
 		})
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		if len(files) == before {
-			return nil, fmt.Errorf("%s has no file that ends in .backup", path)
+			return nil, nil, fmt.Errorf("%s has no file that ends in .backup", path)
 		}
 	}
 	slices.Sort(files)
-	return slices.Compact(files), nil
+	return slices.Compact(files), folders, nil
 }

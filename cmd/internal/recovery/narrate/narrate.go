@@ -33,11 +33,11 @@ func To(w io.Writer) recovery.Progress {
 			}
 		case recovery.Extent:
 			say(w, "this node: epoch %d, %d events, up to %s", e.Epoch, e.Events, plain.Stamp(e.Until))
-			if e.BackupDir == "" {
-				say(w, "It has no backup.directory, so compare it with the backups yourself: conclave help quorum-lost")
-			} else {
-				say(w, "It is compared with the backups in %s. Compare it with any others yourself: conclave help quorum-lost", e.BackupDir)
+			if e.BackupDir != "" {
+				say(w, "It is compared with the backups in %s.", e.BackupDir)
 			}
+			say(w, "Compare it with any backups that are elsewhere: conclave backup verify DIR\n"+
+				"If one reaches further, keep this node's data directory, and restore that backup instead: conclave help quorum-lost")
 		case recovery.NotCompared:
 			say(w, "warning: %s was not compared, and may have later keys: %s", quote.Line(e.Path), quote.Line(e.Err.Error()))
 		case recovery.LossAccepted:
