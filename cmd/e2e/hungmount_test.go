@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"bytes"
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
@@ -133,7 +134,8 @@ func mountHangsUnderACluster(t *testing.T) {
 	c := unfounded(t, "peers")
 	m := mountFUSE(t)
 	for i, n := range c.nodes {
-		if err := os.WriteFile(n.config(), append(read(t, n.config()), m.expand(t, mountedSettings[i])...), 0o600); err != nil {
+		settings := bytes.TrimPrefix(read(t, n.config()), []byte("backup: none\n"))
+		if err := os.WriteFile(n.config(), append(settings, m.expand(t, mountedSettings[i])...), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -31,7 +31,7 @@ func TestSealedUntilCustodiansCome(t *testing.T) {
 	c.unseal(t, "carol", "alice")
 	c.serving(t, 20*time.Second)
 	for _, n := range c.nodes {
-		c.admin.at(n.api).ok(t, "verify", "kept", "--in", m, "--signature", signature)
+		c.admin.at(n.api).ok(t, "verify", "kept", "--in", m, "--signature", signature, "--reason", "it was signed before the suspension")
 		c.admin.at(n.api).exits(t, 8, "sign", "kept", "--in", m) // suspended while sealed
 	}
 	c.admin.ok(t, "key", "resume", "kept", "--reason", "open again")

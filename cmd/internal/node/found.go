@@ -41,7 +41,15 @@ func MayFound(cfg config.Config) error {
 	if cfg.Join.TokenFile != "" {
 		return errors.New("join.token_file is set: this node is configured to join a cluster, not to initialise one")
 	}
-	return cmp.Or(cfg.MayBegin(), cfg.Backup.CheckChosen())
+	return cmp.Or(cfg.MayBegin(), cfg.Backup.CheckChosen(), checkBackupDirectory(cfg.Backup.Directory))
+}
+
+// checkBackupDirectory does not create a missing directory, because it may belong on a disk that is not mounted yet.
+func checkBackupDirectory(dir string) error {
+	if _, err := os.Stat(dir); dir != "" && errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("backup.directory %s does not exist, so the cluster would have no backups: create or mount it", dir)
+	}
+	return nil
 }
 
 // Init founds a cluster on this node: token, keys, authorities, the first log entry. It starts nothing; the entry is proposed at

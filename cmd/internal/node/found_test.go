@@ -443,9 +443,13 @@ func newECKey(t testing.TB) *ecdsa.PrivateKey {
 
 func TestInitRefusesSettingsWithoutBackupsAndLeavesNothing(t *testing.T) {
 	p := newPlace(t)
-	p.cfg.Backup = config.Backup{}
-	if _, err := p.found(); err == nil || !strings.Contains(err.Error(), "config.backup: none") {
-		t.Errorf("init gives %v", err)
+	for says, setting := range map[string]config.Backup{
+		"config.backup: none": {}, "does not exist": {Every: time.Hour, Directory: p.file("backups")},
+	} {
+		p.cfg.Backup = setting
+		if _, err := p.found(); err == nil || !strings.Contains(err.Error(), says) {
+			t.Errorf("init gives %v, want %q", err, says)
+		}
 	}
 	for _, path := range []string{p.cfg.DataDir, p.out} {
 		if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {

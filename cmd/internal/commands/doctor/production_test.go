@@ -131,6 +131,7 @@ func TestEveryRequirementCanBeMetMissedAndAccepted(t *testing.T) {
 		{"custodians", "all 3", func(d *deployment) { d.roster.Threshold = 3 }},
 		{"backups", "n1, n2, n3: backups", every(warns("backups"))},
 		{"backups", "n1, n2, n3: backup storage", every(warns(backupStorageName))},
+		{"backups", "no node makes", every(func(n node) { hostCheck(n, backupsName).Status = string(NotApplicable) })},
 		{"backups", "none yet", every(func(n node) { n.Backup.At = nil })},
 		{"backups", "disk full", every(func(n node) { n.Backup.Error = "disk full" })},
 		{"administrators", "certificate: ada", func(d *deployment) {

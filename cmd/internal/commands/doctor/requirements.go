@@ -184,6 +184,12 @@ func (d deployment) custodians() finding {
 
 // backups needs only one node, because every backup has the whole cluster.
 func (d deployment) backups() finding {
+	mayMakeThem := func(n *vaultpb.NodeStatus) bool {
+		return hostCheck(n, backupsName).GetStatus() != string(NotApplicable)
+	}
+	if !slices.ContainsFunc(d.status.GetNodes(), mayMakeThem) {
+		return missing("no node makes automatic backups")
+	}
 	result := onEvery(d.status.GetNodes(), "", backupsName)
 	var saving []*vaultpb.NodeStatus
 	for _, n := range d.status.GetNodes() {

@@ -265,10 +265,9 @@ func (b Backup) CheckChosen() error {
 	if b.Wanted() || b.None {
 		return nil
 	}
-	return fmt.Errorf(`%w: there is no backup section, and without a backup the keys are lost with the nodes' disks or PINs. Add one of:
-  backup: {every: 24h, directory: DIR}   # an existing directory on another disk
-  backup: none                           # accepts that loss
-With Helm, install with backups.enabled=true, or set config.backup: none. See: conclave help backup`, ErrConfig)
+	return fmt.Errorf("%w: there is no backup section, and without a backup the keys are lost with the nodes' disks or PINs. "+
+		"Add \"backup: {every: 24h, directory: DIR}\", or accept that loss with \"backup: none\". "+
+		"With Helm, install with backups.enabled=true, or set config.backup: none. See: conclave help backup", ErrConfig)
 }
 
 const (
