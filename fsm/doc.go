@@ -29,7 +29,7 @@
 //	a version's fate       fate, fatecauses, fatereports, faterestore, fatelevels, fatedates, signoffrange, personalorder
 //	a folder's retirement  retirement, retirementchoice, retirementsteps
 //	classes                classes, classcommands, classcontrols, classorder, classvalid, admission, skipped
-//	the use of keys        permit, lockdown, stolen, barriers, grace, gracewatch
+//	the use of keys        permit, distrust, lockdown, stolen, barriers, grace, gracewatch
 //	use budgets            budget, budgetview, reserve, uses, useaccount, usecommands
 //	issuers                issuer, issued, issuerstop, issuerswitch
 //	wallets                wallet, walletfamilies, walletcommands, walletrules, walletorder, walletdecision, walletsign, transfer,

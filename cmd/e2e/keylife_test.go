@@ -144,7 +144,8 @@ func compromised(t *testing.T, c *devCluster) {
 	who.exits(t, 8, "sign", "life/c", "--in", m)
 	who.exits(t, 8, "key", "resume", "life/c", "--reason", "x")
 	who.exits(t, 8, "verify", "life/c", "--in", m, "--signature", signature)
-	if w := who.field(t, "warning", "verify", "life/c", "--in", m, "--signature", signature, "--reason", "audit"); !strings.Contains(w, "compromised") {
+	audit := []string{"verify", "life/c", "--in", m, "--signature", signature, "--reason", "audit"}
+	if w := who.field(t, "warning", audit...); !strings.Contains(w, "compromised") {
 		t.Errorf("verifying under a compromised key warns %q", w)
 	}
 	who.ok(t, "key", "rotate", "life/c")

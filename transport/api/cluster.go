@@ -152,7 +152,8 @@ func (s clusterServer) ConfirmClock(ctx context.Context, r *vaultpb.ConfirmClock
 func (s clusterServer) ChangeNode(ctx context.Context, r *vaultpb.ChangeNodeRequest) (*vaultpb.ChangeNodeReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.ChangeNodeReply, error) {
 		index, err := s.vault.Members.ChangeNode(ctx, c, fsm.RequestID(r.GetRequestId()), members.NodeChange{
-			Node: fsm.NodeID(r.GetNode()), Action: nodeActionOf(r), Reason: r.GetReason(), WithoutReceipts: r.GetWithoutReceipts(), Stolen: r.GetStolen(), KeepTokens: r.GetKeepTokens(),
+			Node: fsm.NodeID(r.GetNode()), Action: nodeActionOf(r), Reason: r.GetReason(),
+			WithoutReceipts: r.GetWithoutReceipts(), Stolen: r.GetStolen(), KeepTokens: r.GetKeepTokens(),
 		})
 		return &vaultpb.ChangeNodeReply{Node: r.GetNode(), Index: index}, err
 	})

@@ -34,7 +34,9 @@ func (v *visit) publicKey(k *vaultpb.Key) (*publicKey, error) {
 	if err != nil {
 		return nil, kind.New(kind.InvalidArgument, fmt.Sprintf("%.40q is not the number of a version", v.get("version")), nil)
 	}
-	reply, err := v.GetPublicKey(v.ctx(), &vaultpb.GetPublicKeyRequest{Name: k.GetName(), Version: cmp.Or(uint32(version), k.GetPrimaryVersion())})
+	reply, err := v.GetPublicKey(v.ctx(), &vaultpb.GetPublicKeyRequest{
+		Name: k.GetName(), Version: cmp.Or(uint32(version), k.GetPrimaryVersion()),
+	})
 	// The first is a secret key of an algorithm that this program does not know. Before a raise, the page must still offer to suspend.
 	if kind.Of(err) == kind.InvalidArgument || kind.AwaitsRaise(err) {
 		return nil, nil

@@ -25,8 +25,10 @@ func TestACompromisedVersionVerifiesOnlyWithAReason(t *testing.T) {
 	t.Parallel()
 	w := start(t)
 	w.expect(200, "", "owner", "PUT", "transit/keys/k", `{"type": "ed25519"}`)
-	old := fmt.Sprintf(`"input": "aGk=", "signature": %q`, w.expect(200, "", "owner", "PUT", "transit/sign/k", `{"input": "aGk="}`)["signature"])
-	w.must(w.admin.ChangeKey(t.Context(), &vaultpb.ChangeKeyRequest{Name: "k", Action: vaultpb.KeyAction_KEY_ACTION_COMPROMISE, Reason: "stolen"}))
+	old := fmt.Sprintf(`"input": "aGk=", "signature": %q`,
+		w.expect(200, "", "owner", "PUT", "transit/sign/k", `{"input": "aGk="}`)["signature"])
+	w.must(w.admin.ChangeKey(t.Context(),
+		&vaultpb.ChangeKeyRequest{Name: "k", Action: vaultpb.KeyAction_KEY_ACTION_COMPROMISE, Reason: "stolen"}))
 	w.expect(400, "give a reason", "owner", "PUT", "transit/verify/k", "{"+old+"}")
 	w.expect(200, `"valid":true`, "owner", "PUT", "transit/verify/k", "{"+old+`, "reason": "incident 7"}`)
 }

@@ -208,7 +208,8 @@ func TestSettingsDoNotUndoAnOfficersOrder(t *testing.T) {
 		if k := w.expect(200, "", "owner", "PUT", "transit/keys/k/config", `{"min_decryption_version": 1}`); len(k["keys"].(map[string]any)) != 1 {
 			t.Errorf("after %s the versions are %v", action, k["keys"])
 		}
-		w.expect(400, "an attacker may have made this", "owner", "PUT", "transit/verify/k", fmt.Sprintf(`{"input": "", "signature": %q}`, signed["signature"]))
+		w.expect(400, "an attacker may have made this", "owner", "PUT", "transit/verify/k",
+			fmt.Sprintf(`{"input": "", "signature": %q}`, signed["signature"]))
 	}
 }
 

@@ -84,8 +84,8 @@ func (e *Env) WriteOutput(path string, data []byte) error {
 // Stream writes to stdout, a device or a pipe, or to a file that is replaced in one step and that only its owner may read: half a
 // plaintext, or one that others can read, must never be there.
 //
-// The result of an empty input replaces no file that has content. The program that feeds a pipe has then usually failed, and the file may be
-// the last good copy.
+// The result of an empty input replaces no file that has content. The program that feeds a pipe has then usually failed, and the file
+// may be the last good copy.
 func (e *Env) Stream(path string, write func(io.Writer) error) error {
 	write = textOnTerminals(write)
 	if path == StandardStream {

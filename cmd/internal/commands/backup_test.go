@@ -29,7 +29,7 @@ func TestBackupSavePrefersANodeThatReachesTheLeader(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer f.Close()
+		defer func() { _ = f.Close() }() // it is only read
 		if got := f.Manifest().Node; got != node {
 			t.Errorf("with %s, the backup is that of %s", addresses, got)
 		}

@@ -417,7 +417,8 @@ func TestARestoreAsksForEveryNode(t *testing.T) {
 		}
 		r, err := recovery.Open(cfg, saved, logs, nil)
 		w.must(err)
-		if _, err := r.Request(w.ctx(), "a drill", false, true, filepath.Join(t.TempDir(), "request")); err == nil || !strings.Contains(err.Error(), "another data directory") {
+		if _, err := r.Request(w.ctx(), "a drill", false, true, filepath.Join(t.TempDir(), "request")); err == nil ||
+			!strings.Contains(err.Error(), "another data directory") {
 			t.Errorf("a rehearsal over a request in earnest: %v", err)
 		}
 		r.Network = w.net.Host("n9")

@@ -79,7 +79,7 @@ func saveToPipe(cmd *cobra.Command, env *cli.Env) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(env.Stderr(), "saved the cluster as of index %d\n", last.GetIndex())
+	_, _ = fmt.Fprintf(env.Stderr(), "saved the cluster as of index %d\n", last.GetIndex())
 	return checkCurrent(last)
 }
 

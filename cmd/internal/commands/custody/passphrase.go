@@ -85,7 +85,8 @@ func (f *passphraseFlags) register(cmd *cobra.Command) {
 // registerNew is register for a command that creates an identity.
 func (f *passphraseFlags) registerNew(cmd *cobra.Command) {
 	f.register(cmd)
-	cmd.Flags().BoolVar(&f.none, "no-passphrase", false, "write the new identity unencrypted, so that anyone who reads the file has your share")
+	cmd.Flags().BoolVar(&f.none, "no-passphrase", false,
+		"write the new identity unencrypted, so that anyone who reads the file has your share")
 	cmd.MarkFlagsMutuallyExclusive("passphrase-file", "passphrase-fd", "no-passphrase")
 }
 

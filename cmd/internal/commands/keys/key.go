@@ -231,7 +231,8 @@ func (f *planFlags) add(c *cobra.Command) {
 	s.Var(cli.Instant{Into: &f.deactivateAt}, "deactivate-at",
 		"RFC 3339 `time` at which the version is deactivated, unless its class deactivates it earlier")
 	s.Var(cli.Period{Into: &f.rotate}, "rotate-every",
-		"rotate the key automatically at this age, for example 90d; 0 uses the class's interval, which in a built-in class applies only to AES-GCM keys")
+		"rotate the key automatically at this age, for example 90d; 0 uses the class's interval, "+
+			"which in a built-in class applies only to AES-GCM keys")
 }
 
 // ofNew adds the flags of a key that is made.
