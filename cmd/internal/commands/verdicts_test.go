@@ -44,6 +44,16 @@ func TestLogVerifyFailsWhileHistoriesDiffer(t *testing.T) {
 	wantFailure("log verify --allow-missing -o json")
 }
 
+// Such a node may have the true history, and finds that out only when it meets the leader.
+func TestLogVerifyDoesNotExcuseANodeThatHasUnappliedEvents(t *testing.T) {
+	c := transporttest.Start(t, "n1", "n2", "n3")
+	env := environment(t, c)
+	alterReplies(c, func(r *vaultpb.TreeHeadsReply) { r.Heads[2].Error = "it has events that its state lacks" })
+	if o := run(env, nil, "log", "verify", "--allow-missing"); o.code != kind.ExitUnavailable || !strings.Contains(o.stderr, "node n3") {
+		t.Errorf("%+v", o)
+	}
+}
+
 // TestANodeThatIsBehindStopsRestartsAndRemovals also checks that nobody is told to unseal it.
 func TestANodeThatIsBehindStopsRestartsAndRemovals(t *testing.T) {
 	c := transporttest.Start(t, "n1", "n2", "n3")
@@ -52,14 +62,16 @@ func TestANodeThatIsBehindStopsRestartsAndRemovals(t *testing.T) {
 		n := r.GetNodes()[2]
 		n.Behind, n.Sealed, n.Standing = true, true, "sealed"
 	})
-	if o := run(env, nil, "node", "can-restart", "n2"); o.code != kind.ExitUnavailable || !strings.Contains(o.stderr, "behind the leader: n3") {
+	o := run(env, nil, "node", "can-restart", "n2")
+	if o.code != kind.ExitUnavailable || !strings.Contains(o.stderr, "behind the leader: n3") {
 		t.Errorf("can-restart: %+v", o)
 	}
 	if o := run(env, nil, "node", "remove", "n2", "--if-safe", "--yes"); o.code != 1 || !strings.Contains(o.stderr, "n3 has caught up") {
 		t.Errorf("remove: %+v", o)
 	}
-	o := run(env, nil, "status")
-	if !strings.Contains(o.stderr, "node n3 is behind") || strings.Contains(o.stderr, "conclave unseal") || !strings.Contains(o.stdout, "sealed, behind") {
+	o = run(env, nil, "status")
+	if !strings.Contains(o.stderr, "node n3 is behind") || strings.Contains(o.stderr, "conclave unseal") ||
+		!strings.Contains(o.stdout, "sealed, behind") {
 		t.Errorf("status: %+v", o)
 	}
 }

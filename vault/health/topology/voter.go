@@ -73,7 +73,8 @@ func (s Shortfall) BeforeRemoval(leaving string) string {
 		return "add a node first (conclave help add-node); " + strings.Join(s.Unfit, "; ")
 	}
 	if len(s.Behind) == len(s.Away) {
-		return fmt.Sprintf("keep %s running until %s has caught up with the leader", leaving, strings.Join(s.Behind, " or "))
+		return fmt.Sprintf("keep %s running until %s has caught up with the leader; if it does not, conclave status says why",
+			leaving, strings.Join(s.Behind, " or "))
 	}
 	return fmt.Sprintf("keep %s running until %s is back, or replace what is lost first", leaving, strings.Join(s.Away, " or "))
 }

@@ -128,6 +128,10 @@ func verifyLog(e *cli.Env, ctx context.Context, c *client.Client, allowMissing b
 // verifyCopies checks the records of each node against its head, and against those of the other nodes.
 func verifyCopies(e *cli.Env, ctx context.Context, v *verification, heads []*vaultpb.TreeHead) (_ cli.Object, err error) {
 	for _, head := range heads {
+		if head.GetError() != "" && len(head.GetRoot()) > 0 { // the node has answered, and its unapplied events may differ
+			return nil, kind.New(kind.Unavailable, fmt.Sprintf("node %s: %s", head.GetNode(), head.GetError()),
+				map[string]string{kind.MetaTry: "repeat the command when that node has caught up"})
+		}
 		if head.GetError() != "" {
 			err = errors.Join(err, v.miss(head.GetNode(), head.GetError()))
 			continue
