@@ -134,7 +134,7 @@ func mountHangsUnderACluster(t *testing.T) {
 	c := unfounded(t, "peers")
 	m := mountFUSE(t)
 	for i, n := range c.nodes {
-		settings := bytes.TrimPrefix(read(t, n.config()), []byte("backup: none\n"))
+		settings := bytes.Replace(read(t, n.config()), []byte("backup: none\n"), nil, 1)
 		if err := os.WriteFile(n.config(), append(settings, m.expand(t, mountedSettings[i])...), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -154,7 +155,7 @@ func (doc nodeConfig) write(t testing.TB, n *member) {
 	}
 	b, err := yaml.Marshal(doc)
 	if doc.Backup == nil {
-		b = append([]byte("backup: none\n"), b...)
+		b = bytes.Replace(b, []byte("\ndata_dir:"), []byte("\nbackup: none\ndata_dir:"), 1)
 	}
 	if err == nil {
 		err = errors.Join(os.MkdirAll(n.dir, 0o700), os.WriteFile(n.config(), b, 0o600))
