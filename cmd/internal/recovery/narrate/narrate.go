@@ -33,7 +33,9 @@ func To(w io.Writer) recovery.Progress {
 			}
 		case recovery.Extent:
 			say(w, "this node: epoch %d, %d events, up to %s", e.Epoch, e.Events, plain.Stamp(e.Until))
-			if e.BackupDir != "" {
+			if e.BackupDir == "" {
+				say(w, "It has no backup.directory, so it is compared with no backup here.")
+			} else {
 				say(w, "It is compared with the backups in %s.", e.BackupDir)
 			}
 			say(w, "Compare it with any backups that are elsewhere: conclave backup verify DIR\n"+
