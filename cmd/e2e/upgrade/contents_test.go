@@ -231,8 +231,24 @@ func (s *contents) intact() {
 		if s.client.program != s.old.program {
 			dropAddedFields(now, listed)
 		}
+		dropMACRotations(listed)
+		dropMACRotations(now)
 		if diff := cmp.Diff(listed, now, ignore, withoutNewFlag); diff != "" {
 			s.t.Errorf("conclave %s has changed:\n%s", command, diff)
+		}
+	}
+}
+
+// dropMACRotations removes the schedule of HMAC keys from a listing, because only a node of an earlier release has one.
+// level7Holds checks that it is gone.
+func dropMACRotations(listing document) {
+	items, _ := listing["items"].([]any) // any: as JSON is decoded
+	for _, item := range items {
+		key, _ := item.(document)
+		if algorithm, _ := key["algorithm"].(string); strings.HasPrefix(algorithm, "hmac-") {
+			delete(key, "next_rotation_at")
+			delete(key, "steps")
+			delete(key, "skipped_controls")
 		}
 	}
 }

@@ -1,6 +1,10 @@
 package upgrade_test
 
-import "github.com/conclave-vault/conclave/transport/kind"
+import (
+	"strings"
+
+	"github.com/conclave-vault/conclave/transport/kind"
+)
 
 // orderAtLevel6 has the new program order the destruction of a key that was just used, which level 6 accepts.
 func (u *upgrade) orderAtLevel6() {
@@ -13,7 +17,14 @@ func (u *upgrade) orderAtLevel6() {
 }
 
 // level7Holds checks that the pending destruction has kept its terms, and that it gets those of level 7 when it is ordered again.
+// It also checks that HMAC keys no longer rotate, and that the raise names those that have.
 func (u *upgrade) level7Holds() {
+	if key := u.new.ok("key show kept/hmac-sha256 -o json"); !strings.Contains(key, `"next_rotation_at":null`) {
+		u.t.Errorf("an HMAC key of the class standard still rotates: %s", key)
+	}
+	if named := u.new.ok("level raise --field rotated_mac_keys"); !strings.Contains(named, "kept/hmac-sha256") {
+		u.t.Errorf("the raise names these rotated HMAC keys: %s", named)
+	}
 	u.t.Helper()
 	const keep = "key sign-off pending --version 1 --withdraw --reason test"
 	u.new.exits(kind.ExitKeyState, "conclave key cancel-destroy pending", keep)
