@@ -71,8 +71,10 @@ func released(t *testing.T) (*ownCluster, string) {
 	}
 	c := unfounded(t, "")
 	c.admin.program = old
-	for _, n := range c.nodes {
+	for i, n := range c.nodes {
 		n.program = old
+		c.docs[i].Backup = map[string]string{} // 1.0.0-rc.1 cannot read "backup: none"
+		c.docs[i].write(t, n)
 	}
 	c.form(t)
 	c.admin.program = ""

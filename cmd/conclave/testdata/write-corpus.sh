@@ -21,6 +21,7 @@ cluster: {bind: 127.0.0.1:${CLUSTER_PORT:-27444}}
 hsm: {pin: {file: n1.pin}, soft: {argon2: {passes: 1, memory_kib: 8192, threads: 1}}}
 snapshot: {threshold: 64, trailing_logs: 16, interval: 1s}
 archive: {every: 30s, directory: archive}
+backup: none
 EOF
 conclave init --config n1.yaml --out admin
 start() { "$program" server --config n1.yaml 2>>server.log & server=$!; }
@@ -338,7 +339,7 @@ until_ok reported
 # A node that has no backup saves one when it starts. Then come a class, an object and a key that only the increment has, and a
 # restriction that only the file of restrictions has.
 stop
-echo 'backup: {every: 24h, directory: backups}' >>n1.yaml
+sed -i 's/^backup: none$/backup: {every: 24h, directory: backups}/' n1.yaml
 # The backup has a webhook's proxy among the settings. Nothing listens at the removed node's address, so no message leaves.
 echo https://chat.invalid >chat.url
 echo "webhooks: [{name: chat, format: chat, url_file: chat.url, proxy: 'http://127.0.0.1:$((${API_PORT:-27443} + 2))'}]" >>n1.yaml
