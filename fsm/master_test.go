@@ -558,7 +558,8 @@ func TestANodeThatIsBeingRemovedCanBeReportedAsStolen(t *testing.T) {
 	report := s.must(theft)
 	state := s.m.State()
 	n, _ := state.Node("n3")
-	if master, _ := state.Master(); master.Stolen != "n3" || state.Cluster().Authority.Outlived != report.Index || n.RemovedAt != removal.Index {
+	master, _ := state.Master()
+	if master.Stolen != "n3" || state.Cluster().Authority.Outlived != report.Index || n.RemovedAt != removal.Index {
 		t.Errorf("the stolen node is %q, the CA is %+v, and the removal began at %d", master.Stolen, state.Cluster().Authority, n.RemovedAt)
 	}
 }
