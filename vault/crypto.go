@@ -479,7 +479,7 @@ func (cr *Crypto) candidates(req guard.Request) []fsm.Version {
 	return all
 }
 
-// PublicKey returns the public half of a version. A compromised one must be named: a caller who asks for the primary version is about
+// PublicKey returns the public key of a version. A compromised one must be named: a caller who asks for the primary version is about
 // to verify or encrypt with it, where no node can refuse that.
 func (cr *Crypto) PublicKey(ctx context.Context, c policy.Principal, name fsm.KeyName, n fsm.Version) (fsm.Key, fsm.KeyVersion, uint64, error) {
 	k, index, err := cr.plane.Key(ctx, c, name)
