@@ -125,6 +125,28 @@ func (c *Client) ImportKey(ctx context.Context, in *vaultpb.ImportKeyRequest, op
 	return invoke[vaultpb.KeyReply](ctx, c, vaultpb.Keys_ImportKey_FullMethodName, in, opts)
 }
 
+// TryVersion uses an unproved version of a moved key on a fixed sample, so that its results can be compared with those of its source.
+// No other call can use such a version. It needs the permission key.import, and counts as a use.
+func (c *Client) TryVersion(ctx context.Context, in *vaultpb.TryVersionRequest, opts ...grpc.CallOption) (*vaultpb.TryVersionReply, error) {
+	return invoke[vaultpb.TryVersionReply](ctx, c, vaultpb.Keys_TryVersion_FullMethodName, in, opts)
+}
+
+// RecordProof records whether an unproved version agrees with its source. A version that does becomes active, and primary unless a
+// later version is. A version that does not stays unusable.
+func (c *Client) RecordProof(ctx context.Context, in *vaultpb.RecordProofRequest, opts ...grpc.CallOption) (*vaultpb.KeyReply, error) {
+	return invoke[vaultpb.KeyReply](ctx, c, vaultpb.Keys_RecordProof_FullMethodName, in, opts)
+}
+
+// CompleteMove records that a moved key has its source's versions and minimum versions, so that no later run sets the minimums again.
+func (c *Client) CompleteMove(ctx context.Context, in *vaultpb.CompleteMoveRequest, opts ...grpc.CallOption) (*vaultpb.KeyReply, error) {
+	return invoke[vaultpb.KeyReply](ctx, c, vaultpb.Keys_CompleteMove_FullMethodName, in, opts)
+}
+
+// AllowRotation permanently clears no_rotation. The key's other holder will not know the versions that are made afterwards.
+func (c *Client) AllowRotation(ctx context.Context, in *vaultpb.AllowRotationRequest, opts ...grpc.CallOption) (*vaultpb.KeyReply, error) {
+	return invoke[vaultpb.KeyReply](ctx, c, vaultpb.Keys_AllowRotation_FullMethodName, in, opts)
+}
+
 // ExportKey returns the key material of a version, wrapped with a recipient's public key. Both the class and the key must permit exports.
 // The export is recorded in the lifecycle log before the material is returned.
 func (c *Client) ExportKey(ctx context.Context, in *vaultpb.ExportKeyRequest, opts ...grpc.CallOption) (*vaultpb.ExportKeyReply, error) {

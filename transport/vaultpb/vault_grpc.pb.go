@@ -56,6 +56,10 @@ const (
 	Keys_SetKeyClass_FullMethodName      = "/conclave.vault.v1.Keys/SetKeyClass"
 	Keys_CreateImportKey_FullMethodName  = "/conclave.vault.v1.Keys/CreateImportKey"
 	Keys_ImportKey_FullMethodName        = "/conclave.vault.v1.Keys/ImportKey"
+	Keys_TryVersion_FullMethodName       = "/conclave.vault.v1.Keys/TryVersion"
+	Keys_RecordProof_FullMethodName      = "/conclave.vault.v1.Keys/RecordProof"
+	Keys_CompleteMove_FullMethodName     = "/conclave.vault.v1.Keys/CompleteMove"
+	Keys_AllowRotation_FullMethodName    = "/conclave.vault.v1.Keys/AllowRotation"
 	Keys_ExportKey_FullMethodName        = "/conclave.vault.v1.Keys/ExportKey"
 	Keys_GetMount_FullMethodName         = "/conclave.vault.v1.Keys/GetMount"
 	Keys_ListMounts_FullMethodName       = "/conclave.vault.v1.Keys/ListMounts"
@@ -122,6 +126,16 @@ type KeysClient interface {
 	CreateImportKey(ctx context.Context, in *CreateImportKeyRequest, opts ...grpc.CallOption) (*ImportKeyReply, error)
 	// ImportKey creates a key from external key material that the client has wrapped with an import key. Any node accepts the call.
 	ImportKey(ctx context.Context, in *ImportKeyRequest, opts ...grpc.CallOption) (*KeyReply, error)
+	// TryVersion uses an unproved version of a moved key on a fixed sample, so that its results can be compared with those of its source.
+	// No other call can use such a version. It needs the permission key.import, and counts as a use.
+	TryVersion(ctx context.Context, in *TryVersionRequest, opts ...grpc.CallOption) (*TryVersionReply, error)
+	// RecordProof records whether an unproved version agrees with its source. A version that does becomes active, and primary unless a
+	// later version is. A version that does not stays unusable.
+	RecordProof(ctx context.Context, in *RecordProofRequest, opts ...grpc.CallOption) (*KeyReply, error)
+	// CompleteMove records that a moved key has its source's versions and minimum versions, so that no later run sets the minimums again.
+	CompleteMove(ctx context.Context, in *CompleteMoveRequest, opts ...grpc.CallOption) (*KeyReply, error)
+	// AllowRotation permanently clears no_rotation. The key's other holder will not know the versions that are made afterwards.
+	AllowRotation(ctx context.Context, in *AllowRotationRequest, opts ...grpc.CallOption) (*KeyReply, error)
 	// ExportKey returns the key material of a version, wrapped with a recipient's public key. Both the class and the key must permit exports.
 	// The export is recorded in the lifecycle log before the material is returned.
 	ExportKey(ctx context.Context, in *ExportKeyRequest, opts ...grpc.CallOption) (*ExportKeyReply, error)
@@ -352,6 +366,46 @@ func (c *keysClient) ImportKey(ctx context.Context, in *ImportKeyRequest, opts .
 	return out, nil
 }
 
+func (c *keysClient) TryVersion(ctx context.Context, in *TryVersionRequest, opts ...grpc.CallOption) (*TryVersionReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TryVersionReply)
+	err := c.cc.Invoke(ctx, Keys_TryVersion_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) RecordProof(ctx context.Context, in *RecordProofRequest, opts ...grpc.CallOption) (*KeyReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(KeyReply)
+	err := c.cc.Invoke(ctx, Keys_RecordProof_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) CompleteMove(ctx context.Context, in *CompleteMoveRequest, opts ...grpc.CallOption) (*KeyReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(KeyReply)
+	err := c.cc.Invoke(ctx, Keys_CompleteMove_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) AllowRotation(ctx context.Context, in *AllowRotationRequest, opts ...grpc.CallOption) (*KeyReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(KeyReply)
+	err := c.cc.Invoke(ctx, Keys_AllowRotation_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *keysClient) ExportKey(ctx context.Context, in *ExportKeyRequest, opts ...grpc.CallOption) (*ExportKeyReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ExportKeyReply)
@@ -452,6 +506,16 @@ type KeysServer interface {
 	CreateImportKey(context.Context, *CreateImportKeyRequest) (*ImportKeyReply, error)
 	// ImportKey creates a key from external key material that the client has wrapped with an import key. Any node accepts the call.
 	ImportKey(context.Context, *ImportKeyRequest) (*KeyReply, error)
+	// TryVersion uses an unproved version of a moved key on a fixed sample, so that its results can be compared with those of its source.
+	// No other call can use such a version. It needs the permission key.import, and counts as a use.
+	TryVersion(context.Context, *TryVersionRequest) (*TryVersionReply, error)
+	// RecordProof records whether an unproved version agrees with its source. A version that does becomes active, and primary unless a
+	// later version is. A version that does not stays unusable.
+	RecordProof(context.Context, *RecordProofRequest) (*KeyReply, error)
+	// CompleteMove records that a moved key has its source's versions and minimum versions, so that no later run sets the minimums again.
+	CompleteMove(context.Context, *CompleteMoveRequest) (*KeyReply, error)
+	// AllowRotation permanently clears no_rotation. The key's other holder will not know the versions that are made afterwards.
+	AllowRotation(context.Context, *AllowRotationRequest) (*KeyReply, error)
 	// ExportKey returns the key material of a version, wrapped with a recipient's public key. Both the class and the key must permit exports.
 	// The export is recorded in the lifecycle log before the material is returned.
 	ExportKey(context.Context, *ExportKeyRequest) (*ExportKeyReply, error)
@@ -534,6 +598,18 @@ func (UnimplementedKeysServer) CreateImportKey(context.Context, *CreateImportKey
 }
 func (UnimplementedKeysServer) ImportKey(context.Context, *ImportKeyRequest) (*KeyReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ImportKey not implemented")
+}
+func (UnimplementedKeysServer) TryVersion(context.Context, *TryVersionRequest) (*TryVersionReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method TryVersion not implemented")
+}
+func (UnimplementedKeysServer) RecordProof(context.Context, *RecordProofRequest) (*KeyReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RecordProof not implemented")
+}
+func (UnimplementedKeysServer) CompleteMove(context.Context, *CompleteMoveRequest) (*KeyReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CompleteMove not implemented")
+}
+func (UnimplementedKeysServer) AllowRotation(context.Context, *AllowRotationRequest) (*KeyReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method AllowRotation not implemented")
 }
 func (UnimplementedKeysServer) ExportKey(context.Context, *ExportKeyRequest) (*ExportKeyReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExportKey not implemented")
@@ -946,6 +1022,78 @@ func _Keys_ImportKey_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Keys_TryVersion_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TryVersionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).TryVersion(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_TryVersion_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).TryVersion(ctx, req.(*TryVersionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Keys_RecordProof_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RecordProofRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).RecordProof(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_RecordProof_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).RecordProof(ctx, req.(*RecordProofRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Keys_CompleteMove_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CompleteMoveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).CompleteMove(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_CompleteMove_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).CompleteMove(ctx, req.(*CompleteMoveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Keys_AllowRotation_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AllowRotationRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).AllowRotation(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_AllowRotation_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).AllowRotation(ctx, req.(*AllowRotationRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Keys_ExportKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ExportKeyRequest)
 	if err := dec(in); err != nil {
@@ -1108,6 +1256,22 @@ var Keys_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ImportKey",
 			Handler:    _Keys_ImportKey_Handler,
+		},
+		{
+			MethodName: "TryVersion",
+			Handler:    _Keys_TryVersion_Handler,
+		},
+		{
+			MethodName: "RecordProof",
+			Handler:    _Keys_RecordProof_Handler,
+		},
+		{
+			MethodName: "CompleteMove",
+			Handler:    _Keys_CompleteMove_Handler,
+		},
+		{
+			MethodName: "AllowRotation",
+			Handler:    _Keys_AllowRotation_Handler,
 		},
 		{
 			MethodName: "ExportKey",
