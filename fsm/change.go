@@ -185,13 +185,16 @@ func (c ChangeKey) change(x *execution, k Key, fit []Version) {
 			k.Versions[i].DeactivatedByCommand = true
 		}
 		protection := c.updateDestructionWait(x, &k, &k.Versions[i])
+		detail := changeDetail(c, k.Versions[i]) + c.signaturesDetail() + protection
+		if c.meaning() == ActionDeactivate {
+			detail += k.Versions[i].keepTrusted(x.state, &k)
+		}
 		if c.Action == ActionActivate && v.Version > k.Primary {
 			k.makePrimary(x, v.Version)
 		}
 		x.emit(Event{
 			Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: v.Version,
-			From: v.State.String(), To: k.Versions[i].State.String(), Reason: c.Reason,
-			Detail: changeDetail(c, k.Versions[i]) + c.signaturesDetail() + protection,
+			From: v.State.String(), To: k.Versions[i].State.String(), Reason: c.Reason, Detail: detail,
 		})
 	}
 	earlier := c.Action == ActionResume && slices.ContainsFunc(k.Versions, func(v KeyVersion) bool { return v.Suspended().Index != 0 }) // it may have put the date off

@@ -31,7 +31,7 @@
 //	classes                classes, classcommands, classcontrols, classorder, classvalid, admission, skipped
 //	the use of keys        permit, distrust, lockdown, stolen, barriers, grace, gracewatch
 //	use budgets            budget, budgetview, reserve, uses, useaccount, usecommands
-//	issuers                issuer, issued, issuerstop, issuerswitch
+//	issuers                issuer, issued, issuerssh, issuerstop, issuerswitch
 //	wallets                wallet, walletfamilies, walletcommands, walletrules, walletorder, walletdecision, walletsign, transfer,
 //	                       spends, walletwayout, walletvet, walletrescue, walletlimits, walletwithdrawals, wallethistory, walletstop,
 //	                       allowances, amount, addresslists, addresslistcommands, walletagain, walletdestination, walletdifference,

@@ -105,6 +105,10 @@ func (c ExecuteDue) changeKey(x *execution) error {
 	k.Versions = slices.Clone(k.Versions)
 	from := k.Versions[i]
 	k.Versions[i] = from.afterDate(c.Kind, x.index, x.state.now)
+	detail := "due_at=" + stamp(c.At)
+	if c.Kind == DueDeactivate {
+		detail += k.Versions[i].keepTrusted(x.state, &k)
+	}
 	if c.Kind == DueDestroy {
 		x.state.cluster.ErasedAt = x.index
 	}
@@ -116,7 +120,7 @@ func (c ExecuteDue) changeKey(x *execution) error {
 	x.result.KeyID, x.result.Version = k.ID, c.Version
 	x.emit(Event{
 		Action: dueActions[c.Kind], Subject: keySubject(k.Name), SubjectID: string(k.ID), Version: c.Version,
-		From: from.State.String(), To: k.Versions[i].State.String(), Detail: "due_at=" + stamp(c.At),
+		From: from.State.String(), To: k.Versions[i].State.String(), Detail: detail,
 	})
 	return nil
 }

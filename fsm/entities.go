@@ -372,6 +372,8 @@ type KeyVersion struct {
 	Objection          FateCause `cbor:"41,keyasint,omitempty" level:"7"`
 	// DeclaredUnneeded reports that the destruction was ordered with ChangeKey.Unneeded.
 	DeclaredUnneeded bool `cbor:"42,keyasint,omitempty" level:"7"`
+	// TrustedUntil is until when servers trust a deactivated version of an SSH CA, for the certificates that the state has no record of.
+	TrustedUntil Time `cbor:"50,keyasint,omitempty" level:"7"`
 }
 
 // Suspension is the order that suspended a version. It keeps a deactivated one from decrypting until its key is resumed. NIST SP 800-57 has no way from deactivated to suspended, so it stands beside the state.

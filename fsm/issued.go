@@ -79,6 +79,9 @@ type Issued struct {
 	Barrier    uint64 `cbor:"13,keyasint,omitempty"`           // index of the revocation
 	Withdrawer Actor  `cbor:"14,keyasint,omitempty"`           // its holder, if the revocation is only his word
 	Index      uint64 `cbor:"15,keyasint,omitempty" level:"6"` // of its entry, for a CA certificate; see Issuer.StoppedAt
+
+	// KRL is set if the record stands for entries of a KRL, and not for one serial number.
+	KRL *KRLPart `cbor:"16,keyasint,omitempty" level:"7"`
 }
 
 // ID is KEY:SERIAL.
@@ -246,7 +249,7 @@ func (c Issued) record(x *execution, k Key, is Issuer, longest time.Duration) er
 		return refuse(CodeExists, "key %s has already issued serial %s: try again", k.Name, c.Serial)
 	}
 	c.By, c.At, c.RevokedAt, c.Cause, c.Barrier, c.Withdrawer = x.entry.Actor, s.now, 0, "", 0, ""
-	c.Index = 0
+	c.Index, c.KRL = 0, nil
 	if c.Template == "" && s.FeatureLevel() >= GenerationsLevel {
 		c.Index = x.index
 	}
@@ -288,6 +291,7 @@ type RevokeIssued struct {
 	Subject  Fingerprint `cbor:"5,keyasint,omitzero"`
 	Cause    Cause       `cbor:"6,keyasint,omitempty"`
 	Reason   string      `cbor:"7,keyasint,omitempty"`
+	KRL      *KRLPart    `cbor:"8,keyasint,omitempty" level:"7"`
 }
 
 func (c RevokeIssued) key() KeyName { return c.Key }
@@ -324,13 +328,13 @@ func (c RevokeIssued) unheard(s *State) []string {
 // revoke: a second revocation changes nothing but a cause that has turned out to be a theft. It has a barrier all the same, so nobody hears "done" too early.
 func (c RevokeIssued) revoke(x *execution, withdrawer Actor) error {
 	k, is, err := x.state.Issuers().change(x, c.Key)
-	if err = cmp.Or(err, ValidReason(c.Reason), c.Cause.valid()); err != nil {
+	if err = cmp.Or(err, ValidReason(c.Reason), c.Cause.valid(), c.checkKRL(&k, withdrawer)); err != nil {
 		return err
 	}
 	if !isName(c.Serial, maxSerial) || !c.NotAfter.inCalendar() {
 		return invalid("a revocation needs the certificate's serial number and expiry")
 	}
-	revoked := Issued{Key: c.Key, Version: c.Version, Serial: c.Serial, NotAfter: c.NotAfter, Subject: c.Subject}
+	revoked := Issued{Key: c.Key, Version: c.Version, Serial: c.Serial, NotAfter: c.NotAfter, Subject: c.Subject, KRL: c.KRL}
 	if was := x.state.Issuers().Issued(c.Key, c.Serial); was != nil {
 		revoked = *was
 	}
@@ -348,6 +352,9 @@ func (c RevokeIssued) revoke(x *execution, withdrawer Actor) error {
 		is.put(x)
 	}
 	told.Detail = "cause=" + string(revoked.Cause)
+	if revoked.KRL != nil {
+		told.Detail += " krl=" + quote(revoked.KRL.Summary)
+	}
 	x.emit(told)
 	if revoked.Barrier == x.index && revoked.Template == "" && x.state.FeatureLevel() >= GenerationsLevel {
 		x.stopCAsUnder(&revoked)

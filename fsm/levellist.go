@@ -176,6 +176,10 @@ const (
 	// StableMACLevel is the feature level from which replicas refuse the rotation of an HMAC key by a built-in class: see stablemac.go.
 	StableMACLevel = 7
 
+	// UnrecordedLevel is the feature level from which an SSH CA provides for certificates that the state has no record of: a deactivation
+	// records KeyVersion.TrustedUntil, and a revocation can consist of KRL entries. See issuerssh.go.
+	UnrecordedLevel = 7
+
 	// stolenMasterLevel is the feature level from which the removal of a stolen node is recorded in Master.Stolen, and from
 	// which a node can be reported as stolen while it is being removed.
 	stolenMasterLevel = 7

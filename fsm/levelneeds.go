@@ -37,7 +37,7 @@ func (d *Deed) Level() uint32 {
 // Admits reports whether the cluster's feature level allows a command: CodeOK, or the refusal that applying it would give. A proposer
 // must ask first, because a node of an older release stops at a command or a field that it does not know.
 func (s *State) Admits(c Command) Result {
-	return needOf(c, DeedOf(c)).or(levelForDestinations(c)).at(s.FeatureLevel())
+	return needOf(c, DeedOf(c)).or(levelForDestinations(c)).or(s.levelForDeactivation(c)).at(s.FeatureLevel())
 }
 
 // Requires is Admits for a feature that is not a command, such as a call between nodes. what names the feature in the refusal.

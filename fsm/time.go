@@ -9,6 +9,9 @@ type Time int64
 // lastInstant is the end of the year 9999: a later time has no RFC 3339 form.
 const lastInstant Time = 253402300799999
 
+// Never is the expiry of something that does not expire.
+const Never = lastInstant
+
 // TimeOf cuts t to the millisecond.
 func TimeOf(t time.Time) Time {
 	if t.IsZero() {

@@ -125,7 +125,7 @@ func versionToPB(v fsm.KeyVersion) *vaultpb.KeyVersion {
 		MasterGeneration: v.Generation, MadeInSoftware: v.MadeInSoftware, Origin: originToPB(v), Exportable: v.Exportable, Destruction: destructionToPB(v.Destruction),
 		SuspendedFor: v.Suspended().Reason, SuspendedIndex: v.Suspended().Index, MadeBy: v.MadeBy, SignaturesRefused: v.SignaturesRefused,
 		DestructionHeldFor: string(heldFor), InUseOverridden: v.InUseOverridden, DeactivatedByCommand: v.DeactivatedByCommand,
-		AgreementStopped: v.AgreementStopped,
+		AgreementStopped: v.AgreementStopped, TrustedUntil: stamp(v.TrustedUntil),
 	}, v.Dates)
 }
 
