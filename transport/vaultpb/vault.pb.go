@@ -409,7 +409,10 @@ type CreateImportKeyRequest struct {
 	Form string `protobuf:"bytes,3,opt,name=form,proto3" json:"form,omitempty"`
 	// The client follows the reply's form and in_device, so nodes with a PKCS #11 device are asked first. A device chooses the form if form
 	// is empty or ecdh. Without any_form, nodes with the soft token are asked first.
-	AnyForm       bool `protobuf:"varint,4,opt,name=any_form,json=anyForm,proto3" json:"any_form,omitempty"`
+	AnyForm bool `protobuf:"varint,4,opt,name=any_form,json=anyForm,proto3" json:"any_form,omitempty"`
+	// The import key expires after one minute, and not after an hour. Set it if you use the key at once, so that the keys of a program that
+	// was killed do not fill the node's limit. It needs an algorithm.
+	ShortLived    bool `protobuf:"varint,5,opt,name=short_lived,json=shortLived,proto3" json:"short_lived,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -468,6 +471,13 @@ func (x *CreateImportKeyRequest) GetForm() string {
 func (x *CreateImportKeyRequest) GetAnyForm() bool {
 	if x != nil {
 		return x.AnyForm
+	}
+	return false
+}
+
+func (x *CreateImportKeyRequest) GetShortLived() bool {
+	if x != nil {
+		return x.ShortLived
 	}
 	return false
 }
@@ -33098,12 +33108,14 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"convergent\x12\x1f\n" +
 	"\vno_rotation\x18  \x01(\bR\n" +
 	"noRotation\x12#\n" +
-	"\rtang_networks\x18Z \x03(\tR\ftangNetworks\"y\n" +
+	"\rtang_networks\x18Z \x03(\tR\ftangNetworks\"\x9a\x01\n" +
 	"\x16CreateImportKeyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\talgorithm\x18\x02 \x01(\tR\talgorithm\x12\x12\n" +
 	"\x04form\x18\x03 \x01(\tR\x04form\x12\x19\n" +
-	"\bany_form\x18\x04 \x01(\bR\aanyForm\"\xc3\x02\n" +
+	"\bany_form\x18\x04 \x01(\bR\aanyForm\x12\x1f\n" +
+	"\vshort_lived\x18\x05 \x01(\bR\n" +
+	"shortLived\"\xc3\x02\n" +
 	"\x0eImportKeyReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
