@@ -46,6 +46,9 @@ var (
 
 	// ErrDevice: the device answered that it failed, for no fault of the caller's; it is neither lost nor sealed. Another node's may do it.
 	ErrDevice = errors.New("hsm: the device failed")
+	// ErrBusy is the ErrDevice of a device that is overloaded or full, or that fails without a cause. It says nothing about the key or the
+	// data, and a later try may succeed.
+	ErrBusy = fmt.Errorf("%w, and may be busy or full", ErrDevice)
 	// ErrIntegrity is the ErrDevice of a token whose master, working copy or result is wrong. It says nothing about the stored key.
 	// The caller releases the working copy that returned it.
 	ErrIntegrity = fmt.Errorf("%w an integrity check", ErrDevice)

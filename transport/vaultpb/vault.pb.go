@@ -28245,7 +28245,10 @@ type IssueAuthorityRequest struct {
 	// With key: the fields whose values come from that CA's present certificate, as in a renewal. They are subject, life, path_length,
 	// permitted, excluded, usages, policies and uris. A new key version gets the subject with a suffix of its own. If any field is named,
 	// the extensions that have no field are copied too.
-	Inherit       []string `protobuf:"bytes,21,rep,name=inherit,proto3" json:"inherit,omitempty"`
+	Inherit []string `protobuf:"bytes,21,rep,name=inherit,proto3" json:"inherit,omitempty"`
+	// With csr: the subject key identifier, in hexadecimal. Empty: that of this issuer's unexpired certificates for the same public key,
+	// or else the one in the csr. It is required if those certificates disagree.
+	KeyIdentifier string `protobuf:"bytes,22,opt,name=key_identifier,json=keyIdentifier,proto3" json:"key_identifier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -28369,6 +28372,13 @@ func (x *IssueAuthorityRequest) GetInherit() []string {
 		return x.Inherit
 	}
 	return nil
+}
+
+func (x *IssueAuthorityRequest) GetKeyIdentifier() string {
+	if x != nil {
+		return x.KeyIdentifier
+	}
+	return ""
 }
 
 type IssueX509Request struct {
@@ -35749,7 +35759,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x17RequestCertificateReply\x12\x10\n" +
 	"\x03csr\x18\x01 \x01(\tR\x03csr\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
-	"\awarning\x18\x03 \x01(\tR\awarning\"\x8e\x03\n" +
+	"\awarning\x18\x03 \x01(\tR\awarning\"\xb5\x03\n" +
 	"\x15IssueAuthorityRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -35766,7 +35776,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	" \x03(\tR\x06usages\x12\x1a\n" +
 	"\bpolicies\x18\v \x03(\tR\bpolicies\x12\x12\n" +
 	"\x04uris\x18\x14 \x03(\tR\x04uris\x12\x18\n" +
-	"\ainherit\x18\x15 \x03(\tR\ainherit\"\xe4\x01\n" +
+	"\ainherit\x18\x15 \x03(\tR\ainherit\x12%\n" +
+	"\x0ekey_identifier\x18\x16 \x01(\tR\rkeyIdentifier\"\xe4\x01\n" +
 	"\x10IssueX509Request\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
