@@ -21,9 +21,6 @@ import (
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
-// importKeyTime bounds how long another node is given to make an import key: primes are searched for, beside everything else that it does.
-const importKeyTime = 15 * time.Second
-
 var importAction = fsm.ActionOf(fsm.ImportKey{})
 
 // Kinds of calls between nodes.
@@ -126,9 +123,7 @@ func (ks *Keys) importKeyOn(ctx context.Context, node fsm.NodeID, q importKeyQue
 	if node == ks.plane.Node {
 		return ks.importKeyHere(ctx, q)
 	}
-	ctx, cancel := context.WithTimeout(ctx, importKeyTime)
-	defer cancel()
-	return control.Ask[ImportKey](ctx, ks.plane, node, kindImportKey, q)
+	return control.AskPatiently[ImportKey](ctx, ks.plane, node, kindImportKey, q) // a device may search for primes for many seconds
 }
 
 // mayImport: whoever gets an open import key is asked again when he names the key.

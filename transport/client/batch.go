@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"math"
 	"time"
 
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
@@ -9,22 +10,26 @@ import (
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
-// itemsIn is the number of items of a batch; 0 for another request. args is that of Invoke.
-func itemsIn(args any) int {
+// periodsFor returns how many periods an attempt may take. args is that of Invoke. A batch has one for each item. An import key has all
+// the time of its call, because a device may search for the primes of an RSA key for many seconds.
+func periodsFor(method string, args any) int {
+	if method == vaultpb.Keys_CreateImportKey_FullMethodName {
+		return math.MaxInt
+	}
 	batch, _ := args.(*vaultpb.BatchRequest)
 	return len(batch.GetItems())
 }
 
-// patience bounds an attempt by one period. A batch can take far longer on a healthy node, and the next node would only begin it again.
-// So it gets up to one period for each item, as long as the node says in each that it serves.
-func (e *endpoint) patience(ctx context.Context, period time.Duration, items int) (context.Context, context.CancelFunc) {
-	if items <= 1 {
+// patience bounds an attempt by one period. Some requests can take far longer on a healthy node, and the next node would only begin them
+// again. So they get further periods, as long as the node says in each that it serves.
+func (e *endpoint) patience(ctx context.Context, period time.Duration, periods int) (context.Context, context.CancelFunc) {
+	if periods <= 1 {
 		return context.WithTimeout(ctx, period)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
-		for range items {
+		for range periods {
 			if !e.servesDuring(ctx, period) {
 				return
 			}

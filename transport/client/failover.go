@@ -46,7 +46,7 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 		if err != nil {
 			return err
 		}
-		return c.rounds(ctx, newSightings(id), itemsIn(request), func(ctx context.Context, e *endpoint) error {
+		return c.rounds(ctx, newSightings(id), periodsFor(method, request), func(ctx context.Context, e *endpoint) error {
 			return e.call(ctx, method, wants, signed, reply, opts)
 		})
 	})
@@ -64,7 +64,7 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 type attempt func(ctx context.Context, e *endpoint) error
 
 // rounds tries the nodes in turn until one decides, nothing can get better by waiting, or ctx ends.
-func (c *Client) rounds(ctx context.Context, seen *sightings, items int, try attempt) error {
+func (c *Client) rounds(ctx context.Context, seen *sightings, periods int, try attempt) error {
 	var heard atomic.Value // what the nodes said in the latest round; before it, who is asked
 	if c.cfg.Logger.Enabled(ctx, slog.LevelInfo) {
 		heard.Store(strings.Join(c.cfg.Addresses, ", "))
@@ -82,7 +82,7 @@ func (c *Client) rounds(ctx context.Context, seen *sightings, items int, try att
 		}
 		began := time.Now()
 		for _, e := range order {
-			decided, err := c.try(ctx, e, len(order) > 1, period, items, observed)
+			decided, err := c.try(ctx, e, len(order) > 1, period, periods, observed)
 			if decided {
 				c.prefer(e, order[0])
 				return err
@@ -126,7 +126,7 @@ func whenSlow(ctx context.Context, notice func()) (stop func()) {
 // try makes one attempt and says whether its outcome is the answer to the call. With other nodes to go to, the attempt has
 // a deadline of its own: a node that was stopped keeps its connections open and answers nothing.
 func (c *Client) try(
-	ctx context.Context, e *endpoint, others bool, period time.Duration, items int, try attempt,
+	ctx context.Context, e *endpoint, others bool, period time.Duration, periods int, try attempt,
 ) (bool, error) {
 	if ctx.Err() != nil {
 		return false, ctx.Err()
@@ -134,7 +134,7 @@ func (c *Client) try(
 	bounded := ctx
 	if others {
 		var cancel context.CancelFunc
-		bounded, cancel = e.patience(ctx, period, items)
+		bounded, cancel = e.patience(ctx, period, periods)
 		defer cancel()
 	}
 	err := try(bounded, e)

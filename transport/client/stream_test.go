@@ -131,6 +131,27 @@ func TestACallThatTheNodeLacksSaysToUpgradeNodesFirst(t *testing.T) {
 }
 
 func TestALongBatchStaysWithANodeThatServes(t *testing.T) {
+	checkStaysWithANodeThatServes(t, func(api *client.Client) (string, error) {
+		item := vaultpb.NewItem(&vaultpb.EncryptRequest{Name: "k"})
+		reply, err := api.Batch(t.Context(), &vaultpb.BatchRequest{Items: []*vaultpb.Item{item, item, item}})
+		if err != nil {
+			return "", err
+		}
+		return reply.GetItems()[0].GetEncrypt().GetNode(), nil
+	})
+}
+
+func TestASlowImportKeyStaysWithANodeThatServes(t *testing.T) {
+	checkStaysWithANodeThatServes(t, func(api *client.Client) (string, error) {
+		request := &vaultpb.CreateImportKeyRequest{Name: "imported", Algorithm: "aes-256-gcm", Form: "ecdh"}
+		reply, err := api.CreateImportKey(t.Context(), request)
+		return reply.GetNode(), err
+	})
+}
+
+// checkStaysWithANodeThatServes has the first node take longer than one attempt. call returns the node that has answered.
+func checkStaysWithANodeThatServes(t *testing.T, call func(*client.Client) (string, error)) {
+	t.Helper()
 	if testing.Short() {
 		t.Skip("it waits for attempts to time out")
 	}
@@ -157,10 +178,8 @@ func TestALongBatchStaysWithANodeThatServes(t *testing.T) {
 				return nil, ctx.Err()
 			}
 		})
-		item := vaultpb.NewItem(&vaultpb.EncryptRequest{Name: "k"})
-		reply, err := api.Batch(t.Context(), &vaultpb.BatchRequest{Items: []*vaultpb.Item{item, item, item}})
-		if err != nil || reply.GetItems()[0].GetEncrypt().GetNode() != c.want {
-			t.Errorf("%s: %v, %v", name, reply, err)
+		if node, err := call(api); err != nil || node != c.want {
+			t.Errorf("%s: the answer is of node %q, want %s: %v", name, node, c.want, err)
 		}
 	}
 }
