@@ -22,6 +22,7 @@ type extractedVersion struct {
 	KMIP      *offline.ObjectNames `json:"kmip,omitempty"`
 	File      string               `json:"file,omitempty"`
 	JWK       string               `json:"jwk_file,omitempty"`
+	LeftOut   string               `json:"left_out,omitempty"` // why the transit format lacks the version
 
 	key      *offline.Key
 	stored   offline.Version

@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/term"
 
@@ -22,8 +23,14 @@ func (e *extraction) openState() (*offline.State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", e.backup, err)
 	}
-	if !backup.IsBackup() {
+	if !backup.Manifest().IsBackup() {
 		return nil, fmt.Errorf("%s is only a companion of a backup; name the file that ends in .backup", e.backup)
+	}
+	beside := strings.TrimSuffix(e.backup, ".backup") + ".increment"
+	if _, err := os.Stat(beside); errors.Is(err, fs.ErrNotExist) && e.increment == "" && e.out != "" {
+		e.compareFolder(backup.Manifest(), backup.Manifest()) // it finds an increment under another name
+		return nil, usageError{fmt.Errorf("%s is missing, and an increment has the keys that were made after its backup; "+
+			"name that file with --increment, or pass --increment none if the backup has none", beside)}
 	}
 	shares, err := e.readShares(backup)
 	if err != nil {
@@ -33,49 +40,64 @@ func (e *extraction) openState() (*offline.State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", e.backup, err)
 	}
-	return state, e.addCompanions(state)
+	e.sayRead(e.backup, state.Manifest())
+	if err := e.addIncrement(state, cmp.Or(e.increment, beside)); err != nil {
+		return nil, err
+	}
+	if state.Manifest().IsBackup() {
+		e.say("no increment was read, so any key or version that was made after that time is missing")
+	}
+	e.compareFolder(backup.Manifest(), state.Manifest())
+	return state, nil
 }
 
-// addCompanions fails only for an increment that the user has named. A bad file next to the backup must not block the older keys.
-func (e *extraction) addCompanions(state *offline.State) error {
-	stem := strings.TrimSuffix(e.backup, ".backup")
-	path := cmp.Or(e.increment, stem+".increment")
+// addIncrement fails only for an increment that the user has named. A bad file next to the backup must not block the older keys.
+func (e *extraction) addIncrement(state *offline.State, path string) error {
+	if path == "none" {
+		return nil
+	}
 	increment, err := e.readArchive(path)
 	if err == nil {
 		err = state.AddIncrement(increment)
 	}
 	switch {
-	case err != nil && e.increment != "":
+	case err == nil:
+		e.sayRead(path, state.Manifest())
+	case e.increment != "":
 		return fmt.Errorf("%s: %w", path, err)
-	case err != nil && !errors.Is(err, fs.ErrNotExist):
+	case !errors.Is(err, fs.ErrNotExist):
 		e.reportDamage(path, "skipped, because "+err.Error())
-	}
-
-	path = stem + ".restrictions"
-	switch restrictions, err := e.readArchive(path); {
-	case errors.Is(err, fs.ErrNotExist):
-	case err != nil:
-		e.reportDamage(path, "it cannot show whether newer keys exist, because "+err.Error())
-	case state.LacksKeysOf(restrictions):
-		e.reportDamage(path, "it shows that newer keys exist, so the backup's .increment file is missing or stale")
 	}
 	return nil
 }
 
+func (e *extraction) sayRead(path string, m offline.Manifest) {
+	e.say(fmt.Sprintf("read %s, which reaches up to %s in cluster %s", path, reachOf(m), m.Cluster))
+}
+
+func reachOf(m offline.Manifest) string {
+	return fmt.Sprintf("%s (%s)", m.Time.UTC().Format(time.RFC3339), m.Position())
+}
+
 func (e *extraction) readArchive(path string) (*offline.Archive, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return nil, err
-	}
-	if !info.Mode().IsRegular() { // opening a pipe could block, and a zip archive is read from its end
-		return nil, errors.New("it is not a regular file")
-	}
-	file, err := os.Open(path)
+	file, size, err := openRegular(path)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = file.Close() }() // it was only read
-	return offline.ReadArchive(file, info.Size(), func(problem string) { e.reportDamage(path, problem) })
+	return offline.ReadArchive(file, size, func(problem string) { e.reportDamage(path, problem) })
+}
+
+func openRegular(path string) (_ *os.File, size int64, _ error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, 0, err
+	}
+	if !info.Mode().IsRegular() { // opening a pipe could block, and a zip archive is read from its end
+		return nil, 0, errors.New("it is not a regular file")
+	}
+	file, err := os.Open(path)
+	return file, info.Size(), err
 }
 
 func (e *extraction) readShares(backup *offline.Archive) (all []offline.Share, _ error) {

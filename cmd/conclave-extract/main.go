@@ -11,7 +11,6 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 )
@@ -23,7 +22,8 @@ Usage:
   conclave-extract BACKUP --share FILE... --out DIRECTORY (KEY... | --all)
 
 A KEY is a name, an ID, a KMIP identifier, or a folder with a final slash.
-The .increment file next to the backup is read too.
+The .increment file next to the backup is read too, because it has later keys.
+With --format transit, each key becomes one file that Vault and OpenBao restore.
 
 This bypasses key states, approvals and logs. Use a machine without a network.
 For a wallet's key, use conclave wallet recover. See: conclave help leave
@@ -32,8 +32,10 @@ Exit codes:
   0  everything that you asked for was listed or written
   1  failure
   2  wrong arguments
-  3  something was damaged or missing; all other keys were listed or written
+  3  something was damaged, missing or too new; all other keys were listed or
+     written
   4  a wallet's key was refused; all other keys were written
+  5  --format transit left out a key or a version; all others were written
 
 Flags:
 `
@@ -44,6 +46,7 @@ const (
 	exitUsage
 	exitDamage
 	exitWallet
+	exitLeftOut
 )
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
@@ -52,21 +55,29 @@ func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 type extraction struct {
 	backup, increment, out  string
 	shares, passphraseFiles []string
-	names                   []string
+	format, server          string
+	names, includeStopped   []string
 	all                     bool
 
-	stdout, stderr         io.Writer
-	damaged, refusedWallet bool
+	stdout, stderr                  io.Writer
+	damaged, refusedWallet, leftOut bool
 }
+
+// usageError is a fault in the arguments that shows only once the files are read.
+type usageError struct{ error }
 
 func run(args []string, stdout, stderr io.Writer) int {
 	e := &extraction{stdout: stdout, stderr: stderr}
 	flags := pflag.NewFlagSet("conclave-extract", pflag.ContinueOnError)
 	flags.StringArrayVar(&e.shares, "share", nil, "`file` with a custodian's typed paper, or their identity file (repeatable)")
 	flags.StringArrayVar(&e.passphraseFiles, "passphrase-file", nil, "`file` with an identity's passphrase (repeatable; default: ask)")
-	flags.StringVar(&e.increment, "increment", "", "the backup's increment, if that `file` is not next to it")
+	flags.StringVar(&e.increment, "increment", "", "the backup's increment, if that `file` is not next to it, or none")
 	flags.StringVar(&e.out, "out", "", "new or empty `directory` for the keys and their index, keys.json")
 	flags.BoolVar(&e.all, "all", false, "write every key")
+	flags.StringVar(&e.format, "format", "standard", "`form` of the files: standard or transit")
+	flags.StringVar(&e.server, "for", "", "with --format transit, the `server` that restores the files: openbao or vault")
+	flags.StringArrayVar(&e.includeStopped, "include-stopped", nil,
+		"with --format transit, make the stopped versions of this `key` usable again (repeatable)")
 	flags.Usage = func() { _, _ = io.WriteString(stdout, usage+flags.FlagUsagesWrapped(80)) }
 	err := flags.Parse(args)
 	if errors.Is(err, pflag.ErrHelp) {
@@ -82,12 +93,18 @@ func run(args []string, stdout, stderr io.Writer) int {
 	switch err := e.extract(); {
 	case err != nil:
 		e.say(err.Error())
+		if _, isUsage := errors.AsType[usageError](err); isUsage {
+			return exitUsage
+		}
 		return exitFailure
 	case e.damaged:
-		e.say("the result may be incomplete; keep the backup, and try another copy of it")
+		e.say("the result may be incomplete; keep the backup, and see the messages above")
 		return exitDamage
 	case e.refusedWallet:
 		return exitWallet
+	case e.leftOut:
+		e.say("some keys or versions are left out; keep the backup, because the standard format has them all")
+		return exitLeftOut
 	}
 	return exitOK
 }
@@ -104,6 +121,12 @@ func (e *extraction) takeArguments(args []string) error {
 		return errors.New("name the keys to write, or pass --all")
 	case e.out == "" && e.all:
 		return errors.New("name the directory for the keys with --out")
+	case e.format != "standard" && e.format != "transit":
+		return errors.New("--format is either standard or transit")
+	case e.format != "transit" && (e.server != "" || len(e.includeStopped) > 0):
+		return errors.New("--for and --include-stopped need --format transit")
+	case e.server != "" && hmacTypes[e.server] == 0:
+		return errors.New("--for is either openbao or vault")
 	}
 	e.backup, e.names = args[0], args[1:]
 	return nil
@@ -115,14 +138,21 @@ func (e *extraction) extract() error {
 	if err != nil {
 		return err
 	}
-	e.say(fmt.Sprintf("these are the keys of cluster %s as of %s", state.Cluster(), state.Time().UTC().Format(time.RFC3339)))
 	entries, err := selectEntries(state, e.names)
 	if err != nil {
 		return err
 	}
 	e.unwrapEntries(state, entries)
+	writeKeys := writeStandardFiles
+	if e.format == "transit" {
+		keys, err := e.planTransit(state, entries)
+		if err != nil {
+			return err
+		}
+		writeKeys = func(dir string, _ []*extractedVersion) error { return writeTransitFiles(dir, keys) }
+	}
 	if e.out != "" {
-		if err := writeEntries(e.out, entries); err != nil {
+		if err := writeEntries(e.out, entries, writeKeys); err != nil {
 			return err
 		}
 		e.say("the files in " + e.out + " are not encrypted; delete them when you have moved the keys")

@@ -201,17 +201,20 @@ func TestAnotherDigestIsReported(t *testing.T) {
 func TestCompanionFiles(t *testing.T) {
 	s := release7.copyBackup(t)
 	checked(0, os.Rename(s.path("cluster.increment"), s.path("elsewhere")))
-	wantRun(t, exitDamage, "missing or stale", s.arguments()...)
+	wantRun(t, exitDamage, "elsewhere has a later state", s.arguments()...)
 	wantRun(t, exitFailure, `no key "late"`, s.arguments("late")...)
 	wantRun(t, exitOK, "\nlate ", s.arguments("late", "--increment", s.path("elsewhere"))...)
 	wantRun(t, exitFailure, "no such file", s.arguments("--increment", s.path("absent"))...)
 	wantRun(t, exitFailure, "not an increment of this backup", s.arguments("--increment", s.path("cluster.restrictions"))...)
 
+	checked(0, os.Remove(s.path("elsewhere")))
+	wantRun(t, exitDamage, "missing or stale", s.arguments()...)
+
 	s.write("cluster.increment", stored(corpora+"bb59d575").read("cluster.increment"))
 	checked(0, os.Remove(s.path("cluster.restrictions")))
 	s.wantWritten(t, exitDamage, "not an increment of this backup", "data")
 
-	s.write("cluster.increment", s.read("elsewhere"))
+	s.write("cluster.increment", release7.read("cluster.increment"))
 	s.write("cluster.restrictions", nil)
 	wantRun(t, exitDamage, "cannot show whether newer keys exist", s.arguments()...)
 }
@@ -224,6 +227,8 @@ func TestBadInputIsExplained(t *testing.T) {
 	for says, args := range map[string][]string{
 		"name the backup": nil, "with --share": {backup}, "unknown flag": {"--force"}, "or pass --all": s.arguments("--out", s.path("keys")),
 		"not both": s.arguments("--all", "data"), "with --out": s.arguments("--all"),
+		"standard or transit": s.arguments("--format", "pem"), "need --format transit": s.arguments("--for", "vault"),
+		"openbao or vault": s.arguments("--format", "transit", "--for", "bao"),
 	} {
 		wantRun(t, exitUsage, says, args...)
 	}
@@ -276,7 +281,7 @@ func TestNamesStayText(t *testing.T) {
 		entries = append(entries, &extractedVersion{Name: name, Version: 1, key: key, material: []byte(name)})
 	}
 	out, listing := stored(t.TempDir()), new(strings.Builder)
-	checked(0, writeEntries(string(out), entries))
+	checked(0, writeEntries(string(out), entries, writeStandardFiles))
 	checked(0, printEntries(listing, entries))
 	folded := map[string]bool{}
 	for _, v := range entries {
@@ -286,6 +291,14 @@ func TestNamesStayText(t *testing.T) {
 	}
 	if len(folded) != len(entries) || strings.Count(listing.String(), "\n") != 1+len(entries) || strings.Contains(listing.String(), "\x1b") {
 		t.Errorf("the listing is:\n%s", listing)
+	}
+}
+
+func TestEqualNamesTakeNoSearch(t *testing.T) {
+	entry, uses := &extractedVersion{Name: strings.Repeat("n", 300), Version: 1}, map[string]int{}
+	allocations := func() float64 { return testing.AllocsPerRun(500, func() { freeStem(entry, uses) }) }
+	if first, second := allocations(), allocations(); second > first+2 {
+		t.Errorf("a name takes %v allocations at first, and %v later", first, second)
 	}
 }
 

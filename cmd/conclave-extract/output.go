@@ -14,8 +14,10 @@ import (
 	"strings"
 )
 
-// writeEntries writes a file for each version that has material, and then the index. A directory without the index is incomplete.
-func writeEntries(dir string, entries []*extractedVersion) error {
+const indexName = "keys.json"
+
+// writeEntries has writeKeys fill an empty directory, and then writes the index. A directory without the index is incomplete.
+func writeEntries(dir string, entries []*extractedVersion, writeKeys func(string, []*extractedVersion) error) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -24,28 +26,37 @@ func writeEntries(dir string, entries []*extractedVersion) error {
 	} else if len(present) > 0 {
 		return fmt.Errorf("%s is not empty, and no file is ever overwritten; name a new directory", dir)
 	}
-	taken := map[string]bool{}
-	for _, entry := range entries {
-		if entry.material == nil {
-			continue
-		}
-		if err := entry.write(dir, freeStem(entry, taken)); err != nil {
-			return fmt.Errorf("writing key %q: %w", entry.Name, err)
-		}
+	if err := writeKeys(dir, entries); err != nil {
+		return err
 	}
 	index, err := json.MarshalIndent(entries, "", "  ")
 	if err != nil {
 		return err
 	}
-	return createFile(filepath.Join(dir, "keys.json"), append(index, '\n'))
+	return createFile(filepath.Join(dir, indexName), append(index, '\n'))
+}
+
+// writeStandardFiles writes a file for each version that has material.
+func writeStandardFiles(dir string, entries []*extractedVersion) error {
+	uses := map[string]int{}
+	for _, entry := range entries {
+		if entry.material == nil {
+			continue
+		}
+		if err := entry.write(dir, freeStem(entry, uses)); err != nil {
+			return fmt.Errorf("writing key %q: %w", entry.Name, err)
+		}
+	}
+	return nil
 }
 
 // maxStem leaves room for a version and an extension within the 255 bytes of a file's name.
 const maxStem = 200
 
 // freeStem returns a file name without its extension. The name has no slash, so no key's name leads out of the directory.
-// It also differs from the earlier names on a file system that ignores case.
-func freeStem(v *extractedVersion, taken map[string]bool) string {
+// It also differs from the earlier names on a file system that ignores case: uses counts each stem, and because a key's name keeps
+// no dot, a stem with a count is never another key's.
+func freeStem(v *extractedVersion, uses map[string]int) string {
 	name := strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '-' {
 			return r
@@ -54,10 +65,10 @@ func freeStem(v *extractedVersion, taken map[string]bool) string {
 	}, v.Name)
 	name = name[:min(len(name), maxStem)]
 	stem := fmt.Sprintf("%s.v%d", name, v.Version)
-	for n := 2; taken[strings.ToLower(stem)]; n++ {
-		stem = fmt.Sprintf("%s.%d.v%d", name, n, v.Version)
+	folded := strings.ToLower(stem)
+	if uses[folded]++; uses[folded] > 1 {
+		return fmt.Sprintf("%s.%d.v%d", name, uses[folded], v.Version)
 	}
-	taken[strings.ToLower(stem)] = true
 	return stem
 }
 

@@ -3,6 +3,7 @@ package offline
 import (
 	"archive/zip"
 	"bytes"
+	"cmp"
 	"crypto/hkdf"
 	"crypto/sha256"
 	"encoding/binary"
@@ -11,9 +12,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
-	"strings"
-	"time"
 
 	"filippo.io/age"
 	"golang.org/x/crypto/chacha20"
@@ -22,65 +20,67 @@ import (
 
 // Archive is a backup, an increment or a file of restrictions.
 type Archive struct {
-	manifest  archiveManifest
+	manifest  Manifest
 	encrypted []byte // state.age or changes.age
 	damaged   func(problem string)
 }
 
-type archiveManifest struct {
-	Layout        int       `json:"conclave_backup"`
-	Cluster       string    `json:"cluster"`
-	Time          time.Time `json:"time"`
-	Digest        string    `json:"state_digest"`
-	Base          string    `json:"base_state_digest"`
-	Checkpoint    string    `json:"log_checkpoint"`
-	Since         uint64    `json:"restrictions_since"`
-	MaterialUntil uint64    `json:"key_material_until"`
-	Master        struct {
-		Generation uint32 `json:"generation"`
-		Threshold  int    `json:"threshold"`
-		BackupKey  []byte `json:"backup_key"`
-	} `json:"master"`
-}
-
-// events returns the size of the lifecycle log, which is the second line of its checkpoint.
-func (m archiveManifest) events() uint64 {
-	_, rest, _ := strings.Cut(m.Checkpoint, "\n")
-	line, _, _ := strings.Cut(rest, "\n")
-	size, _ := strconv.ParseUint(line, 10, 64) // 0 only makes the file look stale
-	return size
-}
-
 // ReadArchive reads an archive into memory, without its log. Now and later, it calls damaged for each problem that it can read past.
 func ReadArchive(file io.ReaderAt, size int64, damaged func(problem string)) (*Archive, error) {
-	members, err := zip.NewReader(file, size)
+	a := &Archive{damaged: damaged}
+	members, err := a.readManifest(file, size)
+	if err != nil {
+		return nil, err
+	}
+	if a.manifest.Level > FeatureLevel {
+		damaged(fmt.Sprintf("it has feature level %d, so it may have keys that this program misses or misreads; "+
+			"use the program of the release that wrote it", a.manifest.Level))
+	}
+	if a.encrypted, err = a.readMember(cmp.Or(members["state.age"], members["changes.age"])); err != nil {
+		return nil, fmt.Errorf("reading its encrypted state: %w", err)
+	}
+	return a, nil
+}
+
+// ReadManifest reads only an archive's manifest.
+func ReadManifest(file io.ReaderAt, size int64) (Manifest, error) {
+	var damage error
+	a := &Archive{damaged: func(problem string) { damage = errors.New(problem) }}
+	_, err := a.readManifest(file, size)
+	return a.manifest, cmp.Or(err, damage)
+}
+
+// readManifest returns the archive's members by name.
+func (a *Archive) readManifest(file io.ReaderAt, size int64) (map[string]*zip.File, error) {
+	archive, err := zip.NewReader(file, size)
 	if err != nil {
 		return nil, fmt.Errorf("it is not a backup, or its end is missing: %w", err)
 	}
-	a := &Archive{damaged: damaged}
-	var manifest []byte
-	for _, member := range members.File {
-		switch member.Name {
-		case "manifest.json":
-			manifest, err = a.readMember(member)
-		case "state.age", "changes.age":
-			a.encrypted, err = a.readMember(member)
+	members := map[string]*zip.File{}
+	for _, member := range archive.File {
+		if member.Method != zip.Store { // a compressed member could fill the memory from a small file
+			return nil, fmt.Errorf("its member %.40q is compressed, so Conclave did not write it; use the original file", member.Name)
 		}
-		if err != nil {
-			return nil, fmt.Errorf("reading its member %s: %w", member.Name, err)
-		}
+		members[member.Name] = member
 	}
-	err = json.Unmarshal(manifest, &a.manifest)
+	manifest, err := a.readMember(members["manifest.json"])
+	if err == nil {
+		err = json.Unmarshal(manifest, &a.manifest)
+	}
 	switch {
 	case a.manifest.Layout > 1:
 		return nil, fmt.Errorf("it has layout %d; use the program of the release that wrote it", a.manifest.Layout)
 	case err != nil || a.manifest.Layout != 1:
 		return nil, errors.New("it is not a backup, or its manifest.json is damaged")
 	}
-	return a, nil
+	return members, nil
 }
 
+// readMember returns nil for a missing member.
 func (a *Archive) readMember(member *zip.File) ([]byte, error) {
+	if member == nil {
+		return nil, nil
+	}
 	r, err := member.Open()
 	if err != nil {
 		return nil, err
@@ -94,8 +94,8 @@ func (a *Archive) readMember(member *zip.File) ([]byte, error) {
 	return content, err
 }
 
-// IsBackup reports whether the archive is a full backup, and not one of its companion files.
-func (a *Archive) IsBackup() bool { return a.manifest.Since == 0 }
+// Manifest returns the archive's manifest.
+func (a *Archive) Manifest() Manifest { return a.manifest }
 
 // The sizes in the payload of an age file.
 const (
@@ -160,10 +160,11 @@ func decryptUnchecked(key, nonce, ciphertext []byte) ([]byte, error) {
 
 // State is the keys of a backup, with those of its increment once that has been added.
 type State struct {
-	base, newest archiveManifest
+	base, newest Manifest
 	master       *master
 	former       []byte // the sealed keys of the former master; nil unless a rotation was in progress
 	keys         map[string]*Key
+	cluster      clusterRecord
 }
 
 const (
@@ -197,7 +198,7 @@ func (a *Archive) Open(shares []Share) (*State, error) {
 
 // AddIncrement adds the keys that were created or changed after the backup. After an error, the state is as it was.
 func (s *State) AddIncrement(increment *Archive) error {
-	if increment.manifest.Base == "" || increment.manifest.Base != s.base.Digest {
+	if !increment.manifest.Continues(s.base) {
 		return errors.New("it is not an increment of this backup")
 	}
 	text, _, err := increment.decrypt(s.master)
@@ -209,14 +210,5 @@ func (s *State) AddIncrement(increment *Archive) error {
 	return nil
 }
 
-// LacksKeysOf reports whether the backup's file of restrictions knows of key material that is newer than the state.
-func (s *State) LacksKeysOf(restrictions *Archive) bool {
-	m := restrictions.manifest
-	return m.Cluster == s.base.Cluster && m.MaterialUntil > s.newest.events()
-}
-
-// Cluster returns the cluster's ID.
-func (s *State) Cluster() string { return s.base.Cluster }
-
-// Time returns the time of the last change that the state has.
-func (s *State) Time() time.Time { return s.newest.Time }
+// Manifest returns the manifest of the increment if one was added, and otherwise that of the backup.
+func (s *State) Manifest() Manifest { return s.newest }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Key is the part of a key's record that a reader of its data needs.
@@ -24,6 +25,27 @@ type Key struct {
 	Wallet     string    `cbor:"70,keyasint"`
 	Object     *Object   `cbor:"85,keyasint"`
 	Tang       *struct{} `cbor:"90,keyasint"`
+
+	// The other fields matter only to a server that takes the key over.
+	Class           string        `cbor:"4,keyasint"`
+	Owner           string        `cbor:"5,keyasint"`
+	Labels          []Label       `cbor:"6,keyasint"`
+	CreatedAt       int64         `cbor:"7,keyasint"` // milliseconds since 1970
+	Primary         uint32        `cbor:"8,keyasint"`
+	NeverExportable bool          `cbor:"9,keyasint"`
+	RotateEvery     time.Duration `cbor:"10,keyasint"` // 0 if only the class decides
+	ReleasedAt      uint64        `cbor:"15,keyasint"`
+	HeldAt          uint64        `cbor:"16,keyasint"`
+	NoRotation      bool          `cbor:"23,keyasint"`
+	Move            struct {
+		Source string `cbor:"1,keyasint"` // the same for all keys that were moved in from one key of Vault
+	} `cbor:"140,keyasint"`
+}
+
+// Label is a label of a key.
+type Label struct {
+	Name  string `cbor:"1,keyasint"`
+	Value string `cbor:"2,keyasint"`
 }
 
 // Version is a version of a key.
@@ -35,6 +57,21 @@ type Version struct {
 	PublicKey  []byte `cbor:"16,keyasint"` // DER SubjectPublicKeyInfo
 	Wrapped    []byte `cbor:"17,keyasint"`
 	MAC        []byte `cbor:"18,keyasint"`
+
+	// The other fields matter only to a server that takes the key over.
+	CreatedAt    int64  `cbor:"4,keyasint"` // milliseconds since 1970
+	ChangedIndex uint64 `cbor:"7,keyasint"`
+	Dates        struct {
+		ProcessingEndedAt int64 `cbor:"3,keyasint"`
+	} `cbor:"19,keyasint"`
+	Suspension *Suspension `cbor:"21,keyasint"` // nil if there is none, or if it is the latest change
+	Tainted    []byte      `cbor:"22,keyasint"` // the hash of a compromised version's material
+	Aliases    [][]byte    `cbor:"24,keyasint"` // other hashes of the same material
+}
+
+// Suspension is the command that suspended a version. It outlasts a deactivation.
+type Suspension struct {
+	Index uint64 `cbor:"1,keyasint"`
 }
 
 // Object is a KMIP object. Its key's own material only encrypts Sealed, which is the secret that clients fetch.

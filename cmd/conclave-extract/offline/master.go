@@ -44,7 +44,7 @@ func (k *masterKeys) binding() []byte { return k[64:] }
 
 // recoverMaster tries the shares of each dealing. A change of custodians deals the same secret again, so any dealing will do, but
 // the shares of two dealings do not combine.
-func recoverMaster(m archiveManifest, shares []Share) (*master, error) {
+func recoverMaster(m Manifest, shares []Share) (*master, error) {
 	dealings := map[string][]Share{}
 	for _, s := range shares {
 		// A custodian's paper and identity file have the same x, and interpolation would divide by zero.
@@ -88,7 +88,7 @@ func interpolate(shares []Share) []byte {
 // classicalKeySize is that of an uncompressed point on P-384.
 const classicalKeySize = 97
 
-func deriveMaster(m archiveManifest, secret []byte) (*master, error) {
+func deriveMaster(m Manifest, secret []byte) (*master, error) {
 	found, kem := &master{domain: "backup-pq"}, hpke.MLKEM1024P384()
 	if len(m.Master.BackupKey) == classicalKeySize {
 		found.domain, kem = "backup", hpke.DHKEM(ecdh.P384())
@@ -110,11 +110,11 @@ func deriveMaster(m archiveManifest, secret []byte) (*master, error) {
 	return found, nil
 }
 
-func backupSeed(m archiveManifest, domain string, secret []byte) ([]byte, error) {
+func backupSeed(m Manifest, domain string, secret []byte) ([]byte, error) {
 	return hkdf.Key(sha512.New384, secret, nil, ceremonyInfo(m, domain), 48)
 }
 
-func ceremonyInfo(m archiveManifest, domain string) string {
+func ceremonyInfo(m Manifest, domain string) string {
 	return field("conclave/v1/ceremony/"+domain) + field(m.Cluster) + u64(uint64(m.Master.Generation))
 }
 

@@ -85,7 +85,8 @@ func stateDigest(text []byte) string {
 }
 
 type stateHeader struct {
-	Master struct {
+	Cluster clusterRecord `cbor:"3,keyasint"`
+	Master  struct {
 		Rotation struct {
 			Former []byte `cbor:"2,keyasint"`
 		} `cbor:"8,keyasint"`
@@ -99,6 +100,7 @@ func (s *State) addRecord(kind byte, entries []byte) error {
 		if err := cbor.Unmarshal(entries, &header); err != nil {
 			return err
 		}
+		s.cluster = header.Cluster
 		// If the increment's record of a key is damaged, the backup's record stays, and may still need the former master.
 		if former := header.Master.Rotation.Former; former != nil {
 			s.former = former

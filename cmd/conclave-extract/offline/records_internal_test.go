@@ -138,7 +138,7 @@ func FuzzAnIncrementNeverPanics(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, file []byte) {
 		state := emptied(intact)
 		if a, err := ReadArchive(bytes.NewReader(file), int64(len(file)), func(string) {}); err == nil && state.AddIncrement(a) == nil {
-			state.LacksKeysOf(a)
+			a.Manifest().Evidence()
 			materialsOf(state)
 		}
 	})
@@ -169,7 +169,7 @@ func FuzzOpenReportsEveryChangedKey(f *testing.F) {
 	}
 	backup.manifest.Digest = stateDigest(records)
 	encrypt := encrypterFor(backup, intact.master)
-	open := func(m archiveManifest, second Share, text []byte) (s *State, reported bool, err error) {
+	open := func(m Manifest, second Share, text []byte) (s *State, reported bool, err error) {
 		a := &Archive{manifest: m, encrypted: encrypt(text), damaged: func(string) { reported = true }}
 		s, err = a.Open([]Share{shares[0], second})
 		return s, reported, err
@@ -184,7 +184,7 @@ func FuzzOpenReportsEveryChangedKey(f *testing.F) {
 		f.Add(checked(json.Marshal(backup.manifest)), shares[1].dealing, shares[1].point[:], before, body, after)
 	}
 	f.Fuzz(func(t *testing.T, manifest []byte, dealing string, point, before, body, after []byte) {
-		var m archiveManifest
+		var m Manifest
 		text := slices.Concat(before, framed(body), after)
 		if json.Unmarshal(manifest, &m) != nil || len(text) > ageChunkSize {
 			return
