@@ -22,9 +22,9 @@ func TestLeaving(t *testing.T) {
 	}
 	c := rig.Start(t)
 	m, secrets := newMachine(t, c.Shell), filepath.Dir(c.CACert)
-	page := c.Page(t, "leave.md", "python3", python)
+	page := c.Page(t, "leave.md", "python3", python, "--share bob.paper --out", "--share bob.paper --increment none --out")
 	c.Leader(t)
-	m.Run(t, `for key in orders:aes-256-gcm kubernetes:aes-256-gcm index:hmac-sha256 inbox:rsa-2048-oaep; do
+	m.Run(t, `for key in orders:aes-256-gcm kubernetes:aes-256-gcm index:hmac-sha256 inbox:rsa-2048-oaep shop/orders:aes-256-gcm; do
 			conclave key create ${key%:*} --algorithm ${key#*:}
 		done
 		conclave aws credential create --name shop --out shop.credentials
@@ -57,6 +57,8 @@ func TestLeaving(t *testing.T) {
 	}
 	m.write("order.vault", samples[slices.IndexFunc(samples, func(s sample) bool { return s.Label == "vault" })].Input)
 
+	m.Run(t, `printf hello | conclave encrypt shop/orders --context table=orders --field ciphertext | sed 's/$/\ttable=orders/' >rows.tsv`)
+
 	page.Next("key suspend")
 	if got := string(m.read("order.txt")); got != "hello" {
 		t.Errorf("the running cluster decrypts %q", got)
@@ -79,6 +81,9 @@ func TestLeaving(t *testing.T) {
 		m.wantOutput(s)
 	}
 	checkObjects(m)
+	page.Next("--format transit")
+	page.Next("convert.py")
+	m.Run(t, "jq -e .associated_data rows.json")
 	checkVaultReads(m, samples)
 	etcd.checkRead()
 	db.checkRead()

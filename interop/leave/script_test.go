@@ -38,7 +38,7 @@ var buildExtract = sync.OnceValue(func() error {
 	return nil
 })
 
-// machine is a shell with conclave-extract, and with the manual's script in its home.
+// machine is a shell with conclave-extract, and with the manual's scripts in its home.
 type machine struct {
 	*rig.Shell
 	t *testing.T
@@ -48,7 +48,9 @@ func newMachine(t *testing.T, shell *rig.Shell) machine {
 	checked(0, buildExtract())
 	m := machine{shell, t}
 	m.Run(t, "export PATH="+programs+":$PATH")
-	m.write("decrypt.py", []byte(manualtest.Read(t, "stored-formats.md").Take("python")))
+	page := manualtest.Read(t, "stored-formats.md")
+	m.write("decrypt.py", []byte(page.Take("python")))
+	m.write("convert.py", []byte(page.Take("python")))
 	return m
 }
 
@@ -77,6 +79,32 @@ func (m machine) wantOutput(s sample) {
 	}
 }
 
+// wantLines gives the script a sample with its pairs on the line, between a line that is damaged and one from Windows.
+func (m machine) wantLines(s sample) {
+	m.t.Helper()
+	words, line := splitSample(s)
+	got := checked(m.decrypt(strings.Join(words, " ")+" --lines", []byte(line+"\n\xff\n"+line+"\r\n")))
+	result := toBase64(s.Output) + "\n"
+	if got.Code != 1 || got.Stdout != result+"?\n"+result || !strings.HasPrefix(got.Stderr, "line 2: ") {
+		m.t.Errorf("%s, as lines: exit code %d, and %q\n%s", s.Label, got.Code, got.Stdout, got.Stderr)
+	}
+}
+
+// splitSample returns a sample's arguments without its pairs, and its input with those pairs as a line for the scripts.
+func splitSample(s sample) (words []string, line string) {
+	if line = toBase64(s.Input); strings.HasPrefix(s.Arguments, "vault ") || strings.HasPrefix(s.Arguments, "tang ") {
+		line = string(s.Input)
+	}
+	for word := range strings.FieldsSeq(s.Arguments) {
+		if strings.Contains(word, "=") {
+			line += "\t" + word
+		} else {
+			words = append(words, word)
+		}
+	}
+	return words, line
+}
+
 // extracted is an entry of keys.json.
 type extracted struct {
 	Name, ID, Algorithm, Kind, File string
@@ -100,6 +128,7 @@ func fieldsOf(block string) map[string]string {
 }
 
 func fromBase64(text string) []byte { return checked(base64.StdEncoding.DecodeString(text)) }
+func toBase64(data []byte) string   { return base64.StdEncoding.EncodeToString(data) }
 
 func TestTheVectorsOfThePage(t *testing.T) {
 	m := newMachine(t, rig.NewShell(t))
@@ -124,6 +153,7 @@ func TestTheVectorsOfThePage(t *testing.T) {
 	forms := map[string]bool{}
 	for _, v := range vectors {
 		m.wantOutput(v)
+		m.wantLines(v)
 		form, _, _ := strings.Cut(v.Arguments, " ")
 		if forms[form] = true; form == "mac" || form == "mariadb" || strings.Contains(v.Arguments, " cbc ") {
 			continue // these have no tag

@@ -6,11 +6,9 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
-	"encoding/binary"
+	"encoding/json"
 	"encoding/pem"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -56,15 +54,16 @@ func vaultText(version uint32, body []byte) string {
 	return fmt.Sprintf("vault:v%d:%s", version, base64.StdEncoding.EncodeToString(body))
 }
 
-// convertForVault follows the reference page.
-func convertForVault(ciphertext []byte, context map[string]string) (string, associated) {
-	data := binary.BigEndian.AppendUint32(append([]byte("conclave/v1/ciphertext"), ciphertext[:21]...), uint32(len(context)))
-	for _, name := range slices.Sorted(maps.Keys(context)) {
-		for _, text := range []string{name, context[name]} {
-			data = append(binary.BigEndian.AppendUint32(data, uint32(len(text))), text...)
-		}
+// convertForVault runs the reference page's script.
+func convertForVault(m machine, key string, s sample) (string, associated) {
+	_, line := splitSample(s)
+	m.write("line", []byte(line))
+	var item struct {
+		Ciphertext     string
+		AssociatedData []byte `json:"associated_data"`
 	}
-	return vaultText(binary.BigEndian.Uint32(ciphertext[17:]), ciphertext[21:]), data
+	checked(0, json.Unmarshal([]byte(m.Run(m.t, python+" -I convert.py keys "+key+" <line")), &item))
+	return item.Ciphertext, item.AssociatedData
 }
 
 // checkVaultReads tests each "yes" and "after a conversion" in the reference page's table.
@@ -81,14 +80,14 @@ func checkVaultReads(m machine, samples []sample) {
 			got, err := importIntoVault(m, key).DecryptWithFactory(context, nil, text, data)
 			return err == nil && bytes.Equal(fromBase64(got), s.Output)
 		}
-		opensConverted := func(key string, ciphertext []byte) bool {
-			text, data := convertForVault(ciphertext, pairs)
+		opensConverted := func(key string) bool {
+			text, data := convertForVault(m, key, s)
 			return opens(key, text, nil, data)
 		}
 		var ok bool
 		switch words[0] {
 		case "conclave":
-			ok = opensConverted("orders", s.Input)
+			ok = opensConverted("orders")
 		case "bare":
 			ok = opens(words[1], vaultText(uint32(checked(strconv.Atoi(words[2]))), s.Input), nil, fromBase64(pairs["associated_data"]))
 		case "mac":
@@ -98,7 +97,7 @@ func checkVaultReads(m machine, samples []sample) {
 		case "vault":
 			ok = opens(words[1], string(s.Input), fromBase64(pairs["context"]), fromBase64(pairs["associated_data"]))
 			if isOrdinary := words[1] == "orders" || words[1] == "tenants"; isOrdinary && pairs["context"] != "" {
-				ok = !ok && opensConverted(words[1], fromBase64(strings.Split(string(s.Input), ":")[2]))
+				ok = !ok && opensConverted(words[1])
 			}
 		default:
 			continue
