@@ -442,6 +442,9 @@ func misfit(k Key, c ChangeKey, v KeyVersion) error {
 		return refuse(CodeState, "key %s version %d is %s, and its compromise is already recorded: see its dates (conclave key show)",
 			k.Name, v.Version, v.State)
 	}
+	if c.Action == ActionActivate && v.Unproved() {
+		return refuse(CodeState, "key %s version %d: %s", k.Name, v.Version, v.Proof.WhyUnusable())
+	}
 	if c.Action == ActionSuspend && v.Suspended().Index != 0 {
 		return refuse(CodeState, "key %s is already suspended (%s), and anyone who resumes it will not see your reason: "+
 			"tell them, or revoke it permanently (conclave key revoke)", k.Name, clip(v.Suspended().Reason))

@@ -466,6 +466,9 @@ func (c Class) breaks(s *State, k *Key, now Time) []ClassEffect {
 				stamp(v.DestroyAt)+", after a shorter wait than the class allows: cancel that first (conclave key cancel-destroy)")
 		}
 	}
+	if k.OnTrial() && k.hasMaterial() && c.OriginatorPeriod != 0 {
+		add(k.Primary, "originator_period", whyTrialNeedsNoPeriod(k.Name))
+	}
 	if u := s.Ledger().Record(k.ID); u != nil && k.hasMaterial() && !u.Limit.within(c.Budget) {
 		add(0, "budget", "its own usage limit, "+u.Limit.String()+", is more than the class allows: lower it first (conclave key limit)")
 	}

@@ -19,7 +19,7 @@
 //	                       keytable, storedkey, shortlist, requesttable, usetable, damage, readback
 //	the lifecycle log      event, tree, floor, anchor
 //	keys                   keys, keysettings, keystate, status, transitions, change, rotate, metadata, edits, import, export, copies,
-//	                       revocation
+//	                       revocation, move
 //	kinds of key           keykind, keykindrefusals
 //	Vault's API            derivation, mount, childtoken
 //	KMIP                   object, objectcommands, objectnames, objectimport, objectclients

@@ -293,6 +293,8 @@ type Key struct {
 	Copies []Copy `cbor:"120,keyasint,omitempty" level:"3"` // where versions were exported to, the latest last
 
 	Renewal *Renewal `cbor:"121,keyasint,omitempty" level:"5"` // nil, unless the key is a CA that renews itself
+
+	Move *Move `cbor:"140,keyasint,omitempty" level:"7"` // nil, unless the key was moved from another vault
 }
 
 // Label is a name and value that users attach to a key.
@@ -374,6 +376,11 @@ type KeyVersion struct {
 	DeclaredUnneeded bool `cbor:"42,keyasint,omitempty" level:"7"`
 	// TrustedUntil is until when servers trust a deactivated version of an SSH CA, for the certificates that the state has no record of.
 	TrustedUntil Time `cbor:"50,keyasint,omitempty" level:"7"`
+
+	// Proof is set if the version was moved from another vault. Witness is a public value from that proof, by which a later run of the move
+	// can tell whether the source still has the same version.
+	Proof   Proof  `cbor:"100,keyasint,omitempty" level:"7"`
+	Witness string `cbor:"101,keyasint,omitempty" level:"7"`
 }
 
 // Suspension is the order that suspended a version. It keeps a deactivated one from decrypting until its key is resumed. NIST SP 800-57 has no way from deactivated to suspended, so it stands beside the state.

@@ -14,6 +14,9 @@ const maxImportKey = 128
 type ImportKey struct {
 	Key       CreateKey `cbor:"1,keyasint,omitzero"`
 	ImportKey string    `cbor:"2,keyasint,omitempty"` // its id, "NODE/UUID"; for the lifecycle log
+	// Source is set if the key is moved from another vault, in which the material has the number Version. See move.go.
+	Source  string  `cbor:"3,keyasint,omitempty" level:"7"`
+	Version Version `cbor:"4,keyasint,omitempty" level:"7"`
 }
 
 func (c ImportKey) key() KeyName { return c.Key.Name }
@@ -32,13 +35,20 @@ func (c ImportKey) apply(x *execution) error {
 	if err := validImportKey(c.ImportKey); err != nil {
 		return err
 	}
-	return c.Key.make(x, origin{importKey: c.ImportKey})
+	from := origin{importKey: c.ImportKey, source: c.Source, number: c.Version}
+	if err := from.checkSource(0); err != nil {
+		return err
+	}
+	c.Key.NoRotation = c.Key.NoRotation || c.Source != ""
+	return c.Key.make(x, from)
 }
 
 // ImportVersion adds a version that was made elsewhere, as RotateKey adds one that a token made. So a key moves here with all its versions.
 type ImportVersion struct {
 	Next      RotateKey `cbor:"1,keyasint,omitzero"`
 	ImportKey string    `cbor:"2,keyasint,omitempty"` // as in ImportKey
+	// Source is that of a moved key. Next.Version may then skip numbers.
+	Source string `cbor:"3,keyasint,omitempty" level:"7"`
 }
 
 func (c ImportVersion) key() KeyName { return c.Next.Name }
@@ -87,7 +97,14 @@ func (c ImportVersion) apply(x *execution) error {
 	if err := validImportKey(c.ImportKey); err != nil {
 		return err
 	}
-	return c.Next.add(x, origin{importKey: c.ImportKey})
+	from := origin{importKey: c.ImportKey, source: c.Source}
+	if c.Source != "" {
+		from.number = c.Next.Version
+		if c.dated() || c.Next.Suspended {
+			return invalid("only its proof activates a moved version")
+		}
+	}
+	return c.Next.add(x, from)
 }
 
 // TakesImports reports whether ImportVersion can add to the key. Once a version was made here, its users rely on it that nobody knows the primary one.
@@ -136,7 +153,9 @@ var errRotatesElsewhere = invalid("only the holder of the private key can rotate
 // origin says where the material of a new key is from; its zero value: a token of the cluster made it.
 type origin struct {
 	importKey string
-	public    bool // only the public half came
+	public    bool    // only the public half came
+	source    string  // of a moved version
+	number    Version // that the moved version has in its source
 }
 
 func (o origin) elsewhere() bool { return o != origin{} }
@@ -145,6 +164,9 @@ func (o origin) elsewhere() bool { return o != origin{} }
 func (o origin) detail() string {
 	if o.importKey == "" {
 		return ""
+	}
+	if o.source != "" {
+		return " import_key=" + o.importKey + " source=" + Quoted(o.source)
 	}
 	return " import_key=" + o.importKey
 }

@@ -34,7 +34,7 @@ func keyOfKind(kind *KeyKind) *Key {
 // A field that makes another kind of key, and is not among the marks, would give that key everything that an ordinary one allows.
 func TestEveryFieldOfAKeyIsAMarkOrASetting(t *testing.T) {
 	settings := strings.Fields(`ID Name Algorithm Class Owner Labels CreatedAt Primary NeverExportable RotateEvery Versions Revision Barrier
-		Metadata ReleasedAt HeldAt FirstOwner NoRotation Copies Renewal`)
+		Metadata ReleasedAt HeldAt FirstOwner NoRotation Copies Renewal Move`)
 	for field := range reflect.TypeFor[Key]().Fields() {
 		if slices.Contains(settings, field.Name) {
 			continue

@@ -70,6 +70,9 @@ func (k Key) errNoRotation() error {
 		return k.errWalletRotation()
 	case kind.Marks.Object:
 		return k.errObjectIsFixed()
+	case k.OnTrial():
+		return invalid("key %s was moved from another vault, and does not rotate, so that you can go back: end its trial first (%s)",
+			k.Name, AllowRotationCommand(k.Name))
 	case k.NoRotation:
 		return invalid("imported key %s does not allow rotation within the cluster (allow_rotation=false): import its next version", k.Name)
 	default:

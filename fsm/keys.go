@@ -61,6 +61,9 @@ func (c CreateKey) make(x *execution, from origin) error {
 		PublicOnly: from.public, Issues: c.Issues, Derivation: c.Derivation, NoRotation: c.NoRotation,
 		Tang: c.Tang,
 	}
+	if from.source != "" {
+		k.Move = &Move{Source: from.source}
+	}
 	if c.Wallet != nil {
 		k.Wallet = c.Wallet.Account.Chain
 	}
@@ -140,7 +143,7 @@ func (c CreateKey) check(x *execution, from origin) error {
 	if err := cmp.Or(validRotation(c.RotateEvery), issuing, c.checkDerivation(x), c.checkNoRotation(from)); err != nil {
 		return err
 	}
-	if err := c.checkTang(from); err != nil {
+	if err := cmp.Or(c.checkTang(from), c.checkMovable(x, from)); err != nil {
 		return err
 	}
 	if err := cmp.Or(c.Wallet.check(x, c, from), x.usable(c.Class), x.demand(c.Class, x.deed.Action)); err != nil {

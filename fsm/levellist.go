@@ -173,6 +173,9 @@ const (
 	// RetirementLevel is the feature level from which one command retires the old versions of a folder: see retirement.go.
 	RetirementLevel = 7
 
+	// MoveLevel is the feature level from which a key can be moved from another vault: see move.go.
+	MoveLevel = 7
+
 	// StableMACLevel is the feature level from which replicas refuse the rotation of an HMAC key by a built-in class: see stablemac.go.
 	StableMACLevel = 7
 

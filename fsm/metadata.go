@@ -524,6 +524,9 @@ func (c UpdateKey) redated(x *execution, k Key) (Key, []string, error) {
 	}
 	var told []string
 	if c.ActivateAt != nil {
+		if v.Unproved() {
+			return k, nil, misfit(k, ChangeKey{Action: ActionActivate}, v)
+		}
 		if v.State != StatePreActive {
 			return k, nil, refuse(CodeState, "key %s version %d is %s: only a pre-active version can have its activation date changed",
 				k.Name, v.Version, v.State)

@@ -53,6 +53,7 @@ var stops = [...]struct {
 	{keyDestroyed, attempt.ifDestroyed},
 	{notOfKind, attempt.ifNotOfKind},
 	{destroyedByClient, attempt.ifDestroyedByClient},
+	{unproved, attempt.ifUnproved},
 	{always, attempt.ifInvalid},
 	{signaturesRefused, attempt.ifSignaturesRefused},
 	{agreementStopped, attempt.ifAgreementStopped},
@@ -87,6 +88,7 @@ const (
 	held                           // the key is held after a restore
 	heldByName                     // it is held because a restriction could not be replayed
 	agreementStopped               // the use is a key agreement, and KeyVersion.AgreementStopped applies
+	unproved                       // see KeyVersion.Unproved
 )
 
 // attempt is one use, with all that the rules need to know of it. It is passed by value and points neither to the key nor to
@@ -99,6 +101,7 @@ type attempt struct {
 
 	facts             condition
 	state             KeyState
+	proof             Proof
 	exportable        bool
 	processingEndedAt Time // zero: the recipient period has not ended
 	name              KeyName
@@ -112,13 +115,14 @@ type attempt struct {
 func newAttempt(op Action, class *Class, k *Key, v *KeyVersion, reason string) attempt {
 	a := attempt{
 		op: op, deed: op.Deed(), reason: reason,
-		facts: always, state: v.State, exportable: v.Exportable, name: k.Name, kind: k.Kind(), class: class,
+		facts: always, state: v.State, proof: v.Proof, exportable: v.Exportable, name: k.Name, kind: k.Kind(), class: class,
 	}
 	a.use = a.deed.use
 	if v.Dates != nil {
 		a.processingEndedAt = v.Dates.ProcessingEndedAt
 	}
 	a.note(keyDestroyed, k.Destroyed())
+	a.note(unproved, v.Unproved())
 	a.note(publicOnly, k.PublicOnly)
 	a.note(notOfKind, !slices.Contains(a.kind.Uses, op))
 	a.note(isObject, k.Object != nil)
@@ -157,6 +161,10 @@ func (a *attempt) decide() Permission {
 func (a attempt) ifDestroyed(Permission) Permission {
 	return denyUse(CodeState, "the key is %s, and not even its public key remains: %s is not possible; %s",
 		a.state, a.op.Verb(), a.remedy(a.state))
+}
+
+func (a attempt) ifUnproved(Permission) Permission {
+	return denyUse(CodeState, "%s", a.proof.WhyUnusable())
 }
 
 func (a attempt) ifInvalid(p Permission) Permission {

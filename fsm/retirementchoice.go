@@ -17,6 +17,7 @@ const (
 	SkippedAlgorithm    FateCause = "algorithm"    // the command does not name the key's algorithm
 	SkippedApprovers    FateCause = "approvers"    // the key's class needs approvals that the command did not get
 	SkippedFactor       FateCause = "factor"       // the key's class needs a second factor, and the caller showed none
+	SkippedTrial        FateCause = "trial"        // the key was moved from another vault, where its versions may still be in use
 	SkippedPreActive    FateCause = "pre-active"   // the version was never in use, and may be activated yet
 	SkippedCloudCopy    FateCause = "cloud-copy"   // a cloud key manager may have a copy
 	SkippedCertificates FateCause = "certificates" // what the version has issued may still be valid
@@ -62,6 +63,8 @@ func (s Schedule) whyRetirementSkipsKey(r Retirement, k *Key, class *Class) Fate
 		return SkippedKind
 	case HasAddress(k.Algorithm):
 		return SkippedAddress
+	case k.OnTrial():
+		return SkippedTrial
 	case !named:
 		return SkippedAlgorithm
 	case len(s.state.Approvals().unmetDestroyRules(r.Approved, k)) > 0:

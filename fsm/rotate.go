@@ -60,6 +60,12 @@ func (c RotateKey) add(x *execution, from origin) error {
 		return refuse(CodeInvalid, "key %s has a version that was generated in the cluster, and its users rely on nobody having a copy of the "+
 			"primary version: import under another name", k.Name)
 	}
+	last := k.Versions[len(k.Versions)-1].Version
+	if from.importKey != "" {
+		if err := cmp.Or(k.CheckSource(from.source), from.checkSource(last)); err != nil {
+			return err
+		}
+	}
 	switch p := k.PrimaryVersion(); p.State {
 	case StatePreActive, StateActive, StateSuspended, StateDeactivated, StateCompromised:
 	default:
@@ -70,7 +76,7 @@ func (c RotateKey) add(x *execution, from origin) error {
 			"check with the person who suspended it; to rotate anyway, use %s",
 			k.Name, clip(by.Reason), suggest.Command("conclave key rotate %s --suspended", k.Name))
 	}
-	if last := k.Versions[len(k.Versions)-1].Version; c.Version != last+1 {
+	if c.Version != last+1 && from.source == "" {
 		return refuse(CodeVersionConflict, "key %s has version %d, so the next is %d, not %d: read it again", k.Name, last, last+1, c.Version)
 	}
 	if len(k.Versions) >= MaxVersions {
@@ -102,7 +108,7 @@ func (c RotateKey) add(x *execution, from origin) error {
 	if err := k.openBarrier(x); err != nil {
 		return err
 	}
-	if c.ActivateAt.IsZero() {
+	if c.ActivateAt.IsZero() && from.source == "" {
 		k = k.restarted()
 	}
 	k.addVersion(x, c.Material, c.ActivateAt, x.deed.Action, from, "")
@@ -142,7 +148,8 @@ func (k Key) checkRotation(x *execution, m Material, from origin) error {
 // addVersion stores k with one more version, created by this entry, and activated by it unless a date for that is given. A version that
 // is not active yet becomes primary when it is; the first one is from the beginning, because a key has one.
 func (k Key) addVersion(x *execution, m Material, activateAt Time, action Action, from origin, detail string) {
-	detail = strings.TrimSpace(detail + from.detail())
+	k, trimmed := k.withTrimmed(x, from.number)
+	detail = strings.TrimSpace(detail + from.detail() + trimmed)
 	v := KeyVersion{
 		Version: Version(len(k.Versions) + 1), State: StateActive,
 		CreatedAt: x.state.now, ActivatedAt: x.state.now, ChangedAt: x.state.now, ChangedIndex: x.index,
@@ -163,6 +170,9 @@ func (k Key) addVersion(x *execution, m Material, activateAt Time, action Action
 		v.State, v.ActivatedAt = StatePreActive, 0
 		v.Dates = v.Dates.with(func(d *Dates) { d.ActivateAt = activateAt })
 		detail = strings.TrimSpace(detail + " activate_at=" + stamp(activateAt))
+	}
+	if from.source != "" { // only RecordProof activates it
+		waits, v.State, v.ActivatedAt, v.Proof = true, StatePreActive, 0, ProofOpen
 	}
 	k.Versions, k.Revision = append(slices.Clip(k.Versions), v), x.index
 	if !waits || k.Primary == 0 {

@@ -35,6 +35,8 @@ func (k *Key) whyNotRotated() string {
 	switch kind := k.Kind(); {
 	case kind.Rotation != RotatesByTime:
 		return kind.NotRotated
+	case k.OnTrial():
+		return "it was moved from another vault; end its trial with key allow-rotation"
 	case k.NoRotation:
 		return "it was imported with rotation forbidden"
 	case k.Issues == IssuesX509:

@@ -61,6 +61,8 @@ func targetOf(c ChangeKey, v KeyVersion) (KeyState, bool) {
 			return StateDeactivated, true
 		}
 		return target(action, v.State)
+	case ActionActivate:
+		return StateActive, v.State == StatePreActive && !v.Unproved()
 	case ActionReopen:
 		return StateDeactivated, v.State == StateDeactivated && (v.processingEnded() || v.AgreementStopped)
 	case ActionCancelDestroy:

@@ -495,6 +495,8 @@ func (cr *Crypto) PublicKey(ctx context.Context, c policy.Principal, name fsm.Ke
 		return k, kv, 0, fmt.Errorf("%w: key %q has no version %d", guard.ErrNotFound, name, n)
 	case k.Destroyed():
 		return k, kv, 0, fmt.Errorf("%w: key %q is %s, and its public key was not kept", guard.ErrKeyState, name, kv.State)
+	case kv.Proof == fsm.ProofTrimmed, kv.Unproved() && n == 0:
+		return k, kv, 0, &guard.VersionError{Err: guard.ErrKeyState, Key: name, Version: kv.Version, Why: kv.Proof.WhyUnusable()}
 	case len(kv.PublicKey) == 0:
 		return k, kv, 0, fmt.Errorf("%w: %s keys are secret and have no public key", control.ErrInvalid, k.Algorithm)
 	}

@@ -214,7 +214,8 @@ type importQuery struct {
 	Wrapped    []byte           `cbor:"wrapped"`
 	Exportable bool             `cbor:"exportable"` // what the key is to be
 	Next       bool             `cbor:"next"`
-	Form       hsm.Form         `cbor:"form,omitempty"` // in which the client says that it wrapped
+	Form       hsm.Form         `cbor:"form,omitempty"`    // in which the client says that it wrapped
+	Version    fsm.Version      `cbor:"version,omitempty"` // of a moved version; 0: the first or the next
 }
 
 // Wrapped is material on its way in.
@@ -222,13 +223,25 @@ type Wrapped struct {
 	ImportKey string   // its id; empty: the caller's open one
 	Bytes     []byte   // see hsm.ImportKey
 	Form      hsm.Form // empty: the import key's
+	// Source is set if the material is moved from another vault, in which it has the number Version. See fsm.Move.
+	Source  string
+	Version fsm.Version
 	// Warnings, unless it is nil, receives a sentence for each node that could not try the key.
 	Warnings *[]string
 }
 
+// asked is what identifies the request. A repetition through a node of the previous release must match, unless that node cannot serve it.
+func (w Wrapped) asked(key any) []any { // any: a new key's settings, or an existing key's name
+	all := []any{key, w.ImportKey, sha256.Sum256(w.Bytes)}
+	if w.Source != "" {
+		all = append(all, w.Source, w.Version)
+	}
+	return all
+}
+
 // digest is of what the holder makes the material of.
 func (q importQuery) digest() [sha256.Size]byte {
-	return sha256.Sum256(fmt.Appendf(nil, "%q %q %t %t %x", q.Name, q.Algorithm, q.Exportable, q.Next, q.Wrapped))
+	return sha256.Sum256(fmt.Appendf(nil, "%q %q %t %t %d %x", q.Name, q.Algorithm, q.Exportable, q.Next, q.Version, q.Wrapped))
 }
 
 // imported is the answer: under the master, and of use only as this version of the key with this id.
@@ -257,8 +270,8 @@ func (ks *Keys) Import(ctx context.Context, c policy.Principal, id fsm.RequestID
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
-	r, err := ks.plane.Write(ctx, c, id, []any{n, w.ImportKey, sha256.Sum256(w.Bytes)},
-		fsm.ImportKey{Key: n.command(made.ID, made.Material), ImportKey: made.From})
+	r, err := ks.plane.Write(ctx, c, id, w.asked(n),
+		fsm.ImportKey{Key: n.command(made.ID, made.Material), ImportKey: made.From, Source: w.Source, Version: w.Version})
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
@@ -268,7 +281,7 @@ func (ks *Keys) Import(ctx context.Context, c policy.Principal, id fsm.RequestID
 // ImportVersion is Import for the next version of a key that was imported. alg may be empty.
 func (ks *Keys) ImportVersion(ctx context.Context, c policy.Principal, id fsm.RequestID, name fsm.KeyName, alg hsm.Algorithm,
 	w Wrapped) (fsm.Key, uint64, error) {
-	cmd := fsm.ImportVersion{Next: fsm.RotateKey{Name: name}}
+	cmd := fsm.ImportVersion{Next: fsm.RotateKey{Name: name}, Source: w.Source}
 	if err := ks.plane.Authorize(ctx, c, fsm.ActionOf(cmd), ks.plane.State().Concerned(cmd)); err != nil {
 		return fsm.Key{}, 0, err
 	}
@@ -276,6 +289,8 @@ func (ks *Keys) ImportVersion(ctx context.Context, c policy.Principal, id fsm.Re
 	switch maker := cmp.Or(k.FirstOwner, k.Owner); {
 	case err != nil:
 		return fsm.Key{}, 0, err
+	case k.CheckSource(w.Source) != nil: // Apply would say so after the import key was spent
+		return fsm.Key{}, 0, fmt.Errorf("%w: %w", control.ErrInvalid, k.CheckSource(w.Source))
 	case !k.TakesImports():
 		return fsm.Key{}, 0, fmt.Errorf("%w: a key takes imported versions only while all of its versions were imported with their private "+
 			"keys, and one of %s was not", control.ErrInvalid, name)
@@ -292,7 +307,7 @@ func (ks *Keys) ImportVersion(ctx context.Context, c policy.Principal, id fsm.Re
 		return fsm.Key{}, 0, err
 	}
 	cmd.Next.ID, cmd.Next.Version, cmd.Next.Material, cmd.ImportKey = made.ID, made.Version, made.Material, made.From
-	r, err := ks.plane.Write(ctx, c, id, []any{name, w.ImportKey, sha256.Sum256(w.Bytes)}, cmd)
+	r, err := ks.plane.Write(ctx, c, id, w.asked(name), cmd)
 	if err != nil {
 		return fsm.Key{}, 0, err
 	}
@@ -375,6 +390,7 @@ func (ks *Keys) spend(ctx context.Context, h *heldImport, q importQuery) (import
 		}
 		b.KeyID, b.Version, b.Exportable = string(k.ID), uint32(k.Versions[len(k.Versions)-1].Version+1), k.Exports(s.Classes().Record(k.Class))
 	}
+	b.Version = cmp.Or(uint32(q.Version), b.Version)
 	ks.imports.markUsed(h)
 	h.request, h.asked = q.RequestID, q.digest()
 	w, err := ks.guard.ProveNew(ctx, q.Name, func() (hsm.WrappedKey, error) { return h.key.Import(ctx, b, q.Wrapped) })

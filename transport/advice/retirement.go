@@ -23,6 +23,7 @@ var retirementSkipTexts = map[fsm.FateCause]string{
 	fsm.SkippedAlgorithm:    "its algorithm was not chosen (see --algorithm)",
 	fsm.SkippedApprovers:    "its class needs other approvers",
 	fsm.SkippedFactor:       "its class needs a second factor",
+	fsm.SkippedTrial:        "it was moved from another vault, and its trial has not ended",
 	fsm.SkippedPreActive:    "it was never active, and may be activated yet",
 	fsm.SkippedCloudCopy:    "a cloud may need its copy imported again",
 	fsm.SkippedCertificates: "what it has issued may still be valid",

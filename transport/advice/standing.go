@@ -67,7 +67,8 @@ func VersionStanding(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, f fsm.Fate, no
 		}
 	}
 	add(state == fsm.StateDestroying, "being destroyed")
-	add(state.Destroyed(), "destroyed")
+	add(state.Destroyed() && v.Proof != fsm.ProofTrimmed, "destroyed")
+	add(v.Proof == fsm.ProofTrimmed, "trimmed")
 	add(!v.CompromisedAt.IsZero() || state == fsm.StateCompromised || state == fsm.StateDestroyedCompromised, "compromised")
 	add(v.SignaturesRefused, "signatures refused")
 	if state >= fsm.StateDestroying {
@@ -81,7 +82,9 @@ func VersionStanding(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, f fsm.Fate, no
 	add(s.Ledger().Unaccounted(k), "limit held")
 	stopped := len(parts) > 0
 
-	add(state == fsm.StatePreActive, "not yet active")
+	add(state == fsm.StatePreActive && !v.Unproved(), "not yet active")
+	add(v.Proof == fsm.ProofOpen, "not yet proved")
+	add(v.Proof == fsm.ProofFailed, "failed its proof")
 	switch {
 	case !f.DestroyAt.IsZero():
 		add(true, goesOn(f))

@@ -83,6 +83,10 @@ func derivationFromPB(r *vaultpb.CreateKeyRequest) fsm.Derivation {
 }
 
 func keyToPB(k fsm.Key) *vaultpb.Key {
+	var move fsm.Move
+	if k.Move != nil {
+		move = *k.Move
+	}
 	return &vaultpb.Key{
 		Id: string(k.ID), Name: string(k.Name), Algorithm: k.Algorithm, Class: k.Class, State: k.PrimaryVersion().State.String(),
 		PrimaryVersion: uint32(k.Primary), Owner: string(k.Owner), Labels: each(k.Labels, labelToPB), CreatedAt: stamp(k.CreatedAt),
@@ -94,6 +98,7 @@ func keyToPB(k fsm.Key) *vaultpb.Key {
 		TangNetworks: tangToPB(k.Tang),
 		Kind:         k.KindName(),
 		Copies:       each(k.Copies, copyToPB),
+		Source:       move.Source, MoveComplete: move.Complete,
 	}
 }
 
@@ -126,6 +131,7 @@ func versionToPB(v fsm.KeyVersion) *vaultpb.KeyVersion {
 		SuspendedFor: v.Suspended().Reason, SuspendedIndex: v.Suspended().Index, MadeBy: v.MadeBy, SignaturesRefused: v.SignaturesRefused,
 		DestructionHeldFor: string(heldFor), InUseOverridden: v.InUseOverridden, DeactivatedByCommand: v.DeactivatedByCommand,
 		AgreementStopped: v.AgreementStopped, TrustedUntil: stamp(v.TrustedUntil),
+		Proof: v.Proof.String(), Witness: v.Witness,
 	}, v.Dates)
 }
 

@@ -42,7 +42,7 @@ func (s keysServer) CreateImportKey(ctx context.Context, r *vaultpb.CreateImport
 func (s keysServer) ImportKey(ctx context.Context, r *vaultpb.ImportKeyRequest) (*vaultpb.KeyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.KeyReply, error) {
 		if public := r.GetPublicKey(); len(public) != 0 {
-			if r.GetImportKey() != "" || len(r.GetWrapped()) != 0 || r.GetNextVersion() {
+			if r.GetImportKey() != "" || len(r.GetWrapped()) != 0 || r.GetNextVersion() || r.GetSource() != "" {
 				return nil, fmt.Errorf("%w: import either a public key or wrapped material, not both", control.ErrInvalid)
 			}
 			return s.keyReply(s.vault.Keys.ImportPublic(ctx, c, fsm.RequestID(r.GetRequestId()), newKeyFromPB(r.GetKey()), public))
@@ -54,6 +54,7 @@ func (s keysServer) ImportKey(ctx context.Context, r *vaultpb.ImportKeyRequest) 
 		var reply *vaultpb.KeyReply
 		var untried []string
 		w := vault.Wrapped{ImportKey: r.GetImportKey(), Bytes: r.GetWrapped(), Form: form, Warnings: &untried}
+		w.Source, w.Version = r.GetSource(), fsm.Version(r.GetSourceVersion())
 		if k := r.GetKey(); r.GetNextVersion() {
 			reply, err = s.keyReply(s.vault.Keys.ImportVersion(ctx, c, fsm.RequestID(r.GetRequestId()), fsm.KeyName(k.GetName()),
 				hsm.Algorithm(k.GetAlgorithm()), w))

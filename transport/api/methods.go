@@ -33,6 +33,11 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Keys_SetMount_FullMethodName:        {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_ExportKey_FullMethodName:       {Cost: pipeline.Heavy, Action: fsm.OpExport, Relayed: true},
 
+	vaultpb.Keys_TryVersion_FullMethodName:    {Cost: pipeline.KeyUse, Action: fsm.ActionProve, Relayed: true},
+	vaultpb.Keys_RecordProof_FullMethodName:   {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Keys_CompleteMove_FullMethodName:  {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Keys_AllowRotation_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
+
 	vaultpb.Keys_RetireVersions_FullMethodName:   {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_CancelRetirement_FullMethodName: {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_GetRetirement_FullMethodName:    {Cost: pipeline.Heavy, Relayed: true},

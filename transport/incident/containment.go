@@ -47,18 +47,28 @@ func stillVerifying(key *vaultpb.Key) (numbers []string) {
 
 // Rotate is the third step. It is nil if the cluster cannot create the key's next version.
 func Rotate(key *vaultpb.Key) *vaultpb.IncidentStep {
-	if advice.KindOf(key).Rotation < fsm.RotatesByHand || key.GetNoRotation() {
+	if advice.KindOf(key).Rotation < fsm.RotatesByHand || (key.GetNoRotation() && key.GetSource() == "") {
 		return nil
 	}
 	return step("rotate", true, suggest.Command("conclave key rotate %s", key.GetName()))
 }
 
-func containment(key *vaultpb.Key) []*vaultpb.IncidentStep {
-	steps := []*vaultpb.IncidentStep{Suspend(key), Record(key, false)}
-	if rotate := Rotate(key); rotate != nil {
-		steps = append(steps, rotate)
+// EndTrial precedes Rotate for a moved key that does not rotate yet, and is nil for any other key. It does not ask the key's source, which
+// may be where the key was stolen.
+func EndTrial(key *vaultpb.Key) *vaultpb.IncidentStep {
+	if !key.GetNoRotation() || key.GetSource() == "" {
+		return nil
 	}
-	return steps
+	return step("end trial", true, suggest.Command("conclave key allow-rotation %s --source-gone", key.GetName()))
+}
+
+// Replace lists those of EndTrial and Rotate that apply to the key.
+func Replace(key *vaultpb.Key) []*vaultpb.IncidentStep {
+	return slices.DeleteFunc([]*vaultpb.IncidentStep{EndTrial(key), Rotate(key)}, func(s *vaultpb.IncidentStep) bool { return s == nil })
+}
+
+func containment(key *vaultpb.Key) []*vaultpb.IncidentStep {
+	return append([]*vaultpb.IncidentStep{Suspend(key), Record(key, false)}, Replace(key)...)
 }
 
 func step(name string, needed bool, command string) *vaultpb.IncidentStep {

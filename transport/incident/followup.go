@@ -40,7 +40,9 @@ type inquiry struct {
 func (a Analyst) FollowUp(ctx context.Context, key *vaultpb.Key) Findings {
 	in := &inquiry{Analyst: a, key: key}
 	is := advice.KindOf(key)
-	if key.GetNoRotation() && is.Rotation >= fsm.RotatesByHand {
+	if key.GetSource() != "" {
+		in.yours("source", "the vault that this key was moved from still has the stolen versions: stop their use there, and delete the key")
+	} else if key.GetNoRotation() && is.Rotation >= fsm.RotatesByHand {
 		in.yours("import", "import a next version from the key's other holder: conclave help move-from-vault")
 	}
 	in.offerRefusal()

@@ -8,6 +8,9 @@ import "github.com/conclave-vault/conclave/fsm"
 // if the version were already active, so a lockdown, a hold and the class's approvals still apply. A pre-active version cannot be suspended
 // by itself, so the key's primary version must also be allowed to sign.
 func (r *Request) permit(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion) fsm.Permission {
+	if r.PartOf == fsm.ActionProve {
+		return s.PermitProof(r.Op, k, *v)
+	}
 	if !r.ProvesPossession || r.Op != fsm.OpSign || v.State != fsm.StatePreActive {
 		return s.Permit(r.Op, k, *v, r.Reason)
 	}

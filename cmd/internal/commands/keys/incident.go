@@ -190,6 +190,12 @@ func (in *response) report(ctx context.Context) error {
 	warnOfCopies(in.env, in.key, revoke)
 	err := in.step(ctx, incident.Record(in.key, in.refuse), advice.Lasting(revoke), in.change(ctx, revoke))
 	recorded := err == nil && in.reason != ""
+	if end := incident.EndTrial(in.key); err == nil && end != nil {
+		what := "Key " + name + " will rotate from now on, and the vault that it was moved from will lack its new versions."
+		err = in.step(ctx, end, what, func() (*vaultpb.KeyReply, error) {
+			return in.client.AllowRotation(ctx, &vaultpb.AllowRotationRequest{Name: name, SourceGone: true})
+		})
+	}
 	if rotate := incident.Rotate(in.key); err == nil && rotate != nil {
 		what := "A new version of " + name + " will become primary for everyone who can use the key: deny the attacker access first."
 		err = in.step(ctx, rotate, what, func() (*vaultpb.KeyReply, error) {
@@ -221,8 +227,8 @@ func (in *response) report(ctx context.Context) error {
 func (in *response) stopForFunds(ctx context.Context, risk string) error {
 	pending := in.await(ctx)
 	in.note(incident.Record(in.key, in.refuse))
-	if rotate := incident.Rotate(in.key); rotate != nil {
-		in.note(rotate)
+	for _, step := range incident.Replace(in.key) {
+		in.note(step)
 	}
 	in.yours(ctx, nil)
 	why := "key " + in.key.GetName() + " is suspended, but the compromise is recorded only with --funds-moved: " + risk
