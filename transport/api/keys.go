@@ -70,6 +70,9 @@ func (s keysServer) GetKey(ctx context.Context, r *vaultpb.GetKeyRequest) (*vaul
 		if err == nil && r.GetBrief() && !k.Destroyed() { // a tombstone has no kind, which callers then infer from other fields
 			return &vaultpb.KeyReply{Key: briefKeyToPB(&k), Index: index}, nil
 		}
+		if err == nil && k.Barrier.State == fsm.BarrierPending && s.vault.Control.CatchUpBriefly(ctx) {
+			k, index, err = s.vault.Control.Key(ctx, c, k.Name) // another node may have told the caller that the change is in force
+		}
 		reply, err := s.keyReply(k, index, err)
 		if err != nil {
 			return nil, err

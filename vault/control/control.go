@@ -214,6 +214,16 @@ func (p *Plane) CatchUp(ctx context.Context) error {
 	return nil
 }
 
+// CatchUpBriefly is CatchUp for an answer that this node may also give without a quorum. It reports whether it has caught up.
+func (p *Plane) CatchUpBriefly(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, briefCatchUp)
+	defer cancel()
+	return p.CatchUp(ctx) == nil
+}
+
+// briefCatchUp covers a round trip between continents several times, and is well below a client's patience with one node.
+const briefCatchUp = time.Second
+
 func (p *Plane) waitApplied(ctx context.Context, index uint64) error {
 	_, err := p.Replica.WaitFor(ctx, func(s *fsm.State) bool { return s.Applied() >= index })
 	if errors.Is(err, replica.ErrStopped) {

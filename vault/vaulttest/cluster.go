@@ -204,7 +204,7 @@ func (c *Cluster) propose(entry []byte) (result any) {
 	for i, n := range c.Nodes() {
 		if i == 0 {
 			result = n.follow(c.log)
-		} else if n.state() == connected {
+		} else if n.state() == connected && !n.lags.Load() {
 			n.follow(c.log)
 		}
 	}
@@ -216,6 +216,9 @@ func (c *Cluster) Down(id fsm.NodeID) { c.move(id, down) }
 
 // Freeze cuts a node off while it still holds a lease: what restricts is committed, and pending until Up or Down.
 func (c *Cluster) Freeze(id fsm.NodeID) { c.move(id, frozen) }
+
+// Lag keeps new entries from a follower until it asks the leader for its index, as if they were still on their way.
+func (c *Cluster) Lag(id fsm.NodeID) { c.Node(id).lags.Store(true) }
 
 // Up ends Down and Freeze. The node has applied what it missed when Up returns.
 func (c *Cluster) Up(id fsm.NodeID) { c.move(id, connected) }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -43,6 +44,8 @@ const (
 // Node is a running node.
 type Node struct {
 	*vault.Vault
+	lags atomic.Bool // see Cluster.Lag
+
 	ID      fsm.NodeID
 	Token   *soft.Token
 	Replica *replica.Replica
@@ -260,6 +263,11 @@ func (p port) Throttle(context.Context, int) (func(), error) { return func() {},
 func (p port) Barrier(context.Context) error { return nil }
 
 func (p port) ReadIndex(context.Context) (uint64, error) {
+	if c := p.n.c; p.n.lags.Swap(false) {
+		c.commit.Lock()
+		p.n.follow(c.log)
+		c.commit.Unlock()
+	}
 	l := p.leader()
 	return l.Replica.Applied(), p.reaches(l)
 }
