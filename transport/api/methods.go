@@ -14,6 +14,7 @@ var methods = map[string]pipeline.Method{
 	vaultpb.Keys_GetKey_FullMethodName:          {Cost: pipeline.Lookup, Relayed: true},
 	vaultpb.Keys_ResolveKey_FullMethodName:      {Cost: pipeline.Lookup, Relayed: true},
 	vaultpb.Keys_ListKeys_FullMethodName:        {Cost: pipeline.Heavy, Relayed: true},
+	vaultpb.Keys_ListKeyNames_FullMethodName:    {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_KeyHistory_FullMethodName:      {Cost: pipeline.Heavy, Relayed: true},
 	vaultpb.Keys_RotateKey_FullMethodName:       {Cost: pipeline.KeyGeneration, Relayed: true},
 	vaultpb.Keys_ChangeKey_FullMethodName:       {Cost: pipeline.Heavy, Relayed: true},

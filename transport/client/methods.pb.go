@@ -29,6 +29,11 @@ func (c *Client) ListKeys(ctx context.Context, in *vaultpb.ListKeysRequest, opts
 	return invoke[vaultpb.ListKeysReply](ctx, c, vaultpb.Keys_ListKeys_FullMethodName, in, opts)
 }
 
+// ListKeyNames lists the usable keys that lie directly in one folder, and that Vault's API can use. It costs far less than ListKeys.
+func (c *Client) ListKeyNames(ctx context.Context, in *vaultpb.ListKeyNamesRequest, opts ...grpc.CallOption) (*vaultpb.ListKeyNamesReply, error) {
+	return invoke[vaultpb.ListKeyNamesReply](ctx, c, vaultpb.Keys_ListKeyNames_FullMethodName, in, opts)
+}
+
 // KeyHistory lists the lifecycle log events of a key, oldest first.
 func (c *Client) KeyHistory(ctx context.Context, in *vaultpb.KeyHistoryRequest, opts ...grpc.CallOption) (*vaultpb.EventList, error) {
 	return invoke[vaultpb.EventList](ctx, c, vaultpb.Keys_KeyHistory_FullMethodName, in, opts)

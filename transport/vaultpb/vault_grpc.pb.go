@@ -39,6 +39,7 @@ const (
 	Keys_GetKey_FullMethodName           = "/conclave.vault.v1.Keys/GetKey"
 	Keys_ResolveKey_FullMethodName       = "/conclave.vault.v1.Keys/ResolveKey"
 	Keys_ListKeys_FullMethodName         = "/conclave.vault.v1.Keys/ListKeys"
+	Keys_ListKeyNames_FullMethodName     = "/conclave.vault.v1.Keys/ListKeyNames"
 	Keys_KeyHistory_FullMethodName       = "/conclave.vault.v1.Keys/KeyHistory"
 	Keys_RotateKey_FullMethodName        = "/conclave.vault.v1.Keys/RotateKey"
 	Keys_ChangeKey_FullMethodName        = "/conclave.vault.v1.Keys/ChangeKey"
@@ -81,6 +82,8 @@ type KeysClient interface {
 	ResolveKey(ctx context.Context, in *ResolveKeyRequest, opts ...grpc.CallOption) (*ResolveKeyReply, error)
 	// ListKeys lists the keys that the caller may see. The list is sorted by name and paginated.
 	ListKeys(ctx context.Context, in *ListKeysRequest, opts ...grpc.CallOption) (*ListKeysReply, error)
+	// ListKeyNames lists the usable keys that lie directly in one folder, and that Vault's API can use. It costs far less than ListKeys.
+	ListKeyNames(ctx context.Context, in *ListKeyNamesRequest, opts ...grpc.CallOption) (*ListKeyNamesReply, error)
 	// KeyHistory lists the lifecycle log events of a key, oldest first.
 	KeyHistory(ctx context.Context, in *KeyHistoryRequest, opts ...grpc.CallOption) (*EventList, error)
 	// RotateKey creates a new version of a key. From then on, requests that name no version use it.
@@ -190,6 +193,16 @@ func (c *keysClient) ListKeys(ctx context.Context, in *ListKeysRequest, opts ...
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListKeysReply)
 	err := c.cc.Invoke(ctx, Keys_ListKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keysClient) ListKeyNames(ctx context.Context, in *ListKeyNamesRequest, opts ...grpc.CallOption) (*ListKeyNamesReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListKeyNamesReply)
+	err := c.cc.Invoke(ctx, Keys_ListKeyNames_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -461,6 +474,8 @@ type KeysServer interface {
 	ResolveKey(context.Context, *ResolveKeyRequest) (*ResolveKeyReply, error)
 	// ListKeys lists the keys that the caller may see. The list is sorted by name and paginated.
 	ListKeys(context.Context, *ListKeysRequest) (*ListKeysReply, error)
+	// ListKeyNames lists the usable keys that lie directly in one folder, and that Vault's API can use. It costs far less than ListKeys.
+	ListKeyNames(context.Context, *ListKeyNamesRequest) (*ListKeyNamesReply, error)
 	// KeyHistory lists the lifecycle log events of a key, oldest first.
 	KeyHistory(context.Context, *KeyHistoryRequest) (*EventList, error)
 	// RotateKey creates a new version of a key. From then on, requests that name no version use it.
@@ -547,6 +562,9 @@ func (UnimplementedKeysServer) ResolveKey(context.Context, *ResolveKeyRequest) (
 }
 func (UnimplementedKeysServer) ListKeys(context.Context, *ListKeysRequest) (*ListKeysReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListKeys not implemented")
+}
+func (UnimplementedKeysServer) ListKeyNames(context.Context, *ListKeyNamesRequest) (*ListKeyNamesReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListKeyNames not implemented")
 }
 func (UnimplementedKeysServer) KeyHistory(context.Context, *KeyHistoryRequest) (*EventList, error) {
 	return nil, status.Error(codes.Unimplemented, "method KeyHistory not implemented")
@@ -712,6 +730,24 @@ func _Keys_ListKeys_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(KeysServer).ListKeys(ctx, req.(*ListKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Keys_ListKeyNames_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListKeyNamesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeysServer).ListKeyNames(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keys_ListKeyNames_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeysServer).ListKeyNames(ctx, req.(*ListKeyNamesRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1188,6 +1224,10 @@ var Keys_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListKeys",
 			Handler:    _Keys_ListKeys_Handler,
+		},
+		{
+			MethodName: "ListKeyNames",
+			Handler:    _Keys_ListKeyNames_Handler,
 		},
 		{
 			MethodName: "KeyHistory",
