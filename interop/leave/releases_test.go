@@ -22,8 +22,8 @@ func TestWhatEachReleaseStored(t *testing.T) {
 			t.Parallel()
 			m := newMachine(t, rig.NewShell(t))
 			m.Run(t, "export R="+release+`
-				conclave-extract $R/cluster.backup --share $R/custodians/bob.paper --share $R/custodians/alice.identity --out keys --all ||
-					[ $? -eq 4 ]`)
+				conclave-extract $R/cluster.backup --share $R/custodians/bob.paper --share $R/custodians/alice.identity --out keys --all \
+					$([ -e $R/cluster.increment ] || echo --increment none) || [ $? -eq 4 ]`)
 			for _, s := range samplesOf(release) {
 				m.wantOutput(s)
 			}
@@ -110,7 +110,7 @@ func TestKeysOfADevice(t *testing.T) {
 		printf hello | conclave encrypt device/aes --out hello.enc
 		conclave backup save last.backup`)
 	c.Stop()
-	m.Run(t, "conclave-extract last.backup --out keys device/ --share="+filepath.Dir(c.CACert)+"/{alice,bob}.custodian")
+	m.Run(t, "conclave-extract last.backup --increment none --out keys device/ --share="+filepath.Dir(c.CACert)+"/{alice,bob}.custodian")
 	m.wantOutput(sample{"a device's ciphertext", "conclave", m.read("hello.enc"), []byte("hello")})
 	m.Run(t, `for key in ecdsa-p256 ecdsa-p384 rsa-2048; do
 			openssl pkey -in keys/device_$key.v1.pem -pubout | cmp - $key.public
