@@ -174,7 +174,10 @@ import (
 // results through memory that it frees without wiping; and when a device refuses a ciphertext it does not free at all, so that
 // whoever may send bad ciphertexts could fill the node's memory. Here results go straight to Go memory, and copies are wiped.
 
-type functions struct{ list *C.functionList }
+type functions struct {
+	list *C.functionList
+	*overload
+}
 
 func loadFunctions(path string) (functions, error) {
 	name := C.CString(path)
@@ -184,7 +187,7 @@ func loadFunctions(path string) (functions, error) {
 	if list == nil {
 		return functions{}, fmt.Errorf("loading PKCS#11 module %s: %s", path, C.GoString(fault))
 	}
-	return functions{list: list}, nil
+	return functions{list: list, overload: new(overload)}, nil
 }
 
 // empty stands for no bytes: modules have been seen to crash on null pointers of length 0.
@@ -218,33 +221,34 @@ func (f functions) random(s p11.SessionHandle, out []byte) error {
 	if len(out) == 0 {
 		return nil
 	}
-	return named("C_GenerateRandom", C.generateRandom(f.list, C.ulong(s), pointer(out), C.ulong(len(out))))
+	return f.repeat(func() error {
+		return named("C_GenerateRandom", C.generateRandom(f.list, C.ulong(s), pointer(out), C.ulong(len(out))))
+	})
 }
 
 // read fills out with an attribute and returns its length.
 func (f functions) read(s p11.SessionHandle, object p11.ObjectHandle, attribute uint, out []byte) (int, error) {
-	n := C.ulong(len(out))
-	r := C.readAttribute(f.list, C.ulong(s), C.ulong(object), C.ulong(attribute), pointer(out), &n)
-	if r != 0 {
-		return 0, named("C_GetAttributeValue", r)
-	}
-	return int(min(n, C.ulong(len(out)))), nil
+	return repeated(f.overload, func() (int, error) {
+		n := C.ulong(len(out))
+		r := C.readAttribute(f.list, C.ulong(s), C.ulong(object), C.ulong(attribute), pointer(out), &n)
+		if r != 0 {
+			return 0, named("C_GetAttributeValue", r)
+		}
+		return int(min(n, C.ulong(len(out)))), nil
+	})
 }
 
 // sign runs C_SignInit and C_Sign; the result has at most room bytes.
 func (f functions) sign(s p11.SessionHandle, mech uint, parameter []byte, key p11.ObjectHandle, in []byte, room int) ([]byte, error) {
-	out, n, begun := make([]byte, room), C.ulong(room), C.int(0)
-	r := C.sign(f.list, C.ulong(s), C.ulong(mech), pointer(parameter), C.ulong(len(parameter)), C.ulong(key),
-		pointer(in), C.ulong(len(in)), pointer(out), &n, &begun)
-	if r != 0 {
-		return nil, stepped(begun, "C_SignInit", "C_Sign", r)
-	}
-	return out[:min(n, C.ulong(room))], nil
-}
-
-// gcm appends the result of AES-GCM with a tag of 128 bits to out, which must have room for it.
-func (f functions) gcm(decrypt bool, s p11.SessionHandle, key p11.ObjectHandle, nonce, aad, in, out []byte) ([]byte, error) {
-	return f.gcmWith(decrypt, s, key, gcmParameters{iv: nonce, ivBits: 8 * len(nonce), aad: aad, tag: tagSize}, in, out)
+	return repeated(f.overload, func() ([]byte, error) {
+		out, n, begun := make([]byte, room), C.ulong(room), C.int(0)
+		r := C.sign(f.list, C.ulong(s), C.ulong(mech), pointer(parameter), C.ulong(len(parameter)), C.ulong(key),
+			pointer(in), C.ulong(len(in)), pointer(out), &n, &begun)
+		if r != 0 {
+			return nil, stepped(begun, "C_SignInit", "C_Sign", r)
+		}
+		return out[:min(n, C.ulong(room))], nil
+	})
 }
 
 // gcmParameters is CK_GCM_PARAMS. The device may write to iv.
@@ -254,7 +258,7 @@ type gcmParameters struct {
 	tag     int // bytes
 }
 
-// gcmWith is gcm with explicit parameters.
+// gcmWith appends the result of AES-GCM to out, which must have room for it. It makes one try: see link.encrypt and link.decrypt.
 func (f functions) gcmWith(decrypt bool, s p11.SessionHandle, key p11.ObjectHandle, p gcmParameters, in, out []byte) ([]byte, error) {
 	room := out[len(out):cap(out)]
 	n, begun, direction := C.ulong(len(room)), C.int(0), C.int(0)
@@ -272,13 +276,17 @@ func (f functions) gcmWith(decrypt bool, s p11.SessionHandle, key p11.ObjectHand
 }
 
 // oaep decrypts by RSAES-OAEP with a hash, MGF1 by mgf, and no label. The room is that of the modulus, which modules ask for.
+// A failed C_Decrypt is not repeated here, because the time would tell its code (see judgeOAEP).
 func (f functions) oaep(s p11.SessionHandle, hash, mgf uint, key p11.ObjectHandle, in []byte) ([]byte, error) {
 	out, n, begun := make([]byte, len(in)), C.ulong(len(in)), C.int(0)
-	r := C.oaep(f.list, C.ulong(s), p11.CKM_RSA_PKCS_OAEP, C.ulong(hash), C.ulong(mgf), p11.CKZ_DATA_SPECIFIED, C.ulong(key),
-		pointer(in), C.ulong(len(in)), pointer(out), &n, &begun)
-	if r != 0 {
+	err := f.repeatWhile(func(err error) bool { return begun == 0 && isBusy(err) }, func() error {
+		r := C.oaep(f.list, C.ulong(s), p11.CKM_RSA_PKCS_OAEP, C.ulong(hash), C.ulong(mgf), p11.CKZ_DATA_SPECIFIED, C.ulong(key),
+			pointer(in), C.ulong(len(in)), pointer(out), &n, &begun)
+		return stepped(begun, "C_DecryptInit", "C_Decrypt", r)
+	})
+	if err != nil {
 		clear(out)
-		return nil, stepped(begun, "C_DecryptInit", "C_Decrypt", r)
+		return nil, err
 	}
 	return out[:min(n, C.ulong(len(out)))], nil
 }
@@ -287,9 +295,11 @@ func (f functions) oaep(s p11.SessionHandle, hash, mgf uint, key p11.ObjectHandl
 func (f functions) create(s p11.SessionHandle, template []*p11.Attribute) (p11.ObjectHandle, error) {
 	array, release := cTemplate(template)
 	defer release()
-	var object C.ulong
-	r := C.createObject(f.list, C.ulong(s), array, C.ulong(len(template)), &object)
-	return p11.ObjectHandle(object), named("C_CreateObject", r)
+	return repeated(f.overload, func() (p11.ObjectHandle, error) {
+		var object C.ulong
+		r := C.createObject(f.list, C.ulong(s), array, C.ulong(len(template)), &object)
+		return p11.ObjectHandle(object), named("C_CreateObject", r)
+	})
 }
 
 // maxWrapped is more than any key of ours takes wrapped: one of RSA-4096 has some 2400 bytes.
@@ -297,13 +307,15 @@ const maxWrapped = 4096
 
 // wrap runs C_WrapKey. It does not ask for the length first, as the binding does: some modules refuse that question (NSS, for one).
 func (f functions) wrap(s p11.SessionHandle, mech uint, kek, key p11.ObjectHandle) ([]byte, error) {
-	out, n := make([]byte, maxWrapped), C.ulong(maxWrapped)
-	r := C.wrapKey(f.list, C.ulong(s), C.ulong(mech), C.ulong(kek), C.ulong(key), pointer(out), &n)
-	if r != 0 {
-		return nil, named("C_WrapKey", r)
-	}
-	defer clear(out) // see wrapImported
-	return bytes.Clone(out[:min(n, maxWrapped)]), nil
+	return repeated(f.overload, func() ([]byte, error) {
+		out, n := make([]byte, maxWrapped), C.ulong(maxWrapped)
+		r := C.wrapKey(f.list, C.ulong(s), C.ulong(mech), C.ulong(kek), C.ulong(key), pointer(out), &n)
+		if r != 0 {
+			return nil, named("C_WrapKey", r)
+		}
+		defer clear(out) // see wrapImported
+		return bytes.Clone(out[:min(n, maxWrapped)]), nil
+	})
 }
 
 // Forms of a derivation's parameter.
@@ -322,10 +334,12 @@ func (f functions) deriveBy(
 ) (p11.ObjectHandle, error) {
 	array, release := cTemplate(template)
 	defer release()
-	var object C.ulong
-	r := C.derive(f.list, C.ulong(s), C.ulong(mech), C.int(form), pointer(data), C.ulong(len(data)), C.ulong(number), C.ulong(base),
-		array, C.ulong(len(template)), &object)
-	return p11.ObjectHandle(object), named("C_DeriveKey", r)
+	return repeated(f.overload, func() (p11.ObjectHandle, error) {
+		var object C.ulong
+		r := C.derive(f.list, C.ulong(s), C.ulong(mech), C.int(form), pointer(data), C.ulong(len(data)), C.ulong(number), C.ulong(base),
+			array, C.ulong(len(template)), &object)
+		return p11.ObjectHandle(object), named("C_DeriveKey", r)
+	})
 }
 
 // cTemplate copies a template to C memory, which release wipes and frees.

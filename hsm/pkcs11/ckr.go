@@ -5,6 +5,7 @@ package pkcs11
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	p11 "github.com/miekg/pkcs11"
@@ -60,9 +61,10 @@ type class uint8
 const (
 	plain   class = iota // told to the caller: refusals, bad data, no answer of a module at all. Never repeated
 	dropped              // the object behind a handle is gone: a working copy is opened again, once; anything else means lost
-	busy                 // an operation was left active on the session: it is replaced, and the operation runs once more
+	active               // an operation was left active on the session: it is replaced, and the operation runs once more
 	limit                // no session is left: go on with those that are open
 	full                 // the device is out of memory: idle working copies are evicted, and the operation runs again
+	busy                 // the device may be overloaded: the call is repeated (overload.go), and then it is as doubt
 	doubt                // a general failure: told to the caller, and the device is looked at
 	lost                 // the module lost this process's sessions or login, or its device: go sealed and rebuild
 	stop                 // the PIN is refused: never tried again
@@ -77,8 +79,8 @@ var classes = map[p11.Error]class{
 	p11.CKR_OBJECT_HANDLE_INVALID: dropped, p11.CKR_KEY_HANDLE_INVALID: dropped,
 	p11.CKR_UNWRAPPING_KEY_HANDLE_INVALID: dropped, p11.CKR_WRAPPING_KEY_HANDLE_INVALID: dropped,
 
-	p11.CKR_OPERATION_ACTIVE: busy, p11.CKR_SESSION_COUNT: limit, p11.CKR_DEVICE_MEMORY: full,
-	p11.CKR_GENERAL_ERROR: doubt, p11.CKR_FUNCTION_FAILED: doubt,
+	p11.CKR_OPERATION_ACTIVE: active, p11.CKR_SESSION_COUNT: limit, p11.CKR_DEVICE_MEMORY: full,
+	p11.CKR_FUNCTION_FAILED: busy, p11.CKR_HOST_MEMORY: busy, p11.CKR_GENERAL_ERROR: doubt,
 
 	p11.CKR_PIN_INCORRECT: stop, p11.CKR_PIN_INVALID: stop, p11.CKR_PIN_LEN_RANGE: stop, p11.CKR_PIN_EXPIRED: stop,
 	p11.CKR_PIN_LOCKED: stop, p11.CKR_USER_PIN_NOT_INITIALIZED: stop,
@@ -96,6 +98,11 @@ func isGone(err error) bool {
 // isTransient reports an error that says nothing about the data, or about what the device supports: it is lost, or out of memory.
 func isTransient(err error) bool {
 	return isGone(err) || classOf(err) == full || errors.Is(err, errFull)
+}
+
+// mayPass reports whether err is an answer that an overloaded device may give. Nothing is known about a vendor's code.
+func mayPass(err error) bool {
+	return slices.Contains([]class{busy, doubt, active, limit, full}, classOf(err)) || codeOf(err) >= p11.CKR_VENDOR_DEFINED
 }
 
 // pinError makes of C_Login's answer what operators need. It is never retried: every try counts towards locking the token.

@@ -34,10 +34,11 @@
 //	plain    refusals and bad data: told to the caller, never repeated. Unwrapping and decrypting have one error for all of them
 //	dropped  the object behind a handle is gone (0x82, 0x60, 0xF0, 0x113): hsm.ErrHandle for a working copy, which the caller opens
 //	         again, once; for a master or a node key it is a loss
-//	busy     0x90: the session is replaced, and the operation runs once more
+//	active   0x90: the session is replaced, and the operation runs once more
 //	limit    0xB1: the workers go on with the sessions they have; the operator is told once
-//	full     0x31: idle working copies are evicted, and the operation runs again (resident.go); hsm.ErrDevice if that does not help
-//	doubt    0x5, 0x6: told to the caller, and the device is looked at; two bad looks in a row are a loss
+//	full     0x31: idle working copies are evicted, and the operation runs again (resident.go); hsm.ErrBusy if that does not help
+//	busy     0x6, 0x2: the call is repeated (overload.go); then hsm.ErrBusy, and the device is looked at; two minutes of it are a loss
+//	doubt    0x5: hsm.ErrBusy, and the device is looked at; two bad looks in a row are a loss
 //	lost     0xB3, 0xB0, 0x101, 0x190, 0x30, 0x32, 0xE0, 0xE1, 0x3: see below
 //	stop     the PIN is refused (0xA0 to 0xA4, 0x102)
 //

@@ -411,7 +411,7 @@ func (t *Token) Direct(key keyuse.Key) (ctx *p11.Ctx, session p11.SessionHandle,
 	if session, err = l.openSession(); err != nil {
 		return nil, 0, 0, nil, err
 	}
-	return t.module.ctx, session, key.(*workingCopy).object, func() { l.closeSession(session) }, nil
+	return t.module.ctx.Ctx, session, key.(*workingCopy).object, func() { l.closeSession(session) }, nil
 }
 
 // LookAtDevice is one call of C_GetTokenInfo.

@@ -22,28 +22,31 @@ import (
 
 // Calls by their place in CK_FUNCTION_LIST.
 const (
-	cFinalize        = 1
-	cGetTokenInfo    = 6
-	cOpenSession     = 12
-	cCloseSession    = 13
-	cLogin           = 18
-	cCreateObject    = 20
-	cEncryptInit     = 29
-	cDecrypt         = 34
-	cSignInit        = 42
-	cSign            = 43
-	cGenerateKey     = 58
-	cGenerateKeyPair = 59
-	cWrapKey         = 60
-	cUnwrapKey       = 61
-	cDeriveKey       = 62
-	cGenerateRandom  = 64
+	cFinalize          = 1
+	cGetTokenInfo      = 6
+	cOpenSession       = 12
+	cCloseSession      = 13
+	cLogin             = 18
+	cCreateObject      = 20
+	cGetAttributeValue = 24
+	cEncryptInit       = 29
+	cDecrypt           = 34
+	cSignInit          = 42
+	cSign              = 43
+	cGenerateKey       = 58
+	cGenerateKeyPair   = 59
+	cWrapKey           = 60
+	cUnwrapKey         = 61
+	cDeriveKey         = 62
+	cGenerateRandom    = 64
 )
 
 // control is the memory that testdata/faults.c obeys.
 type control struct {
 	limit, announced, shared, underCalls, heap, derives uint64
 	rule                                                [68]struct{ answer, skip, times, calls, slow, hold uint64 }
+	load                                                struct{ answer, first, percent, period, chance, calls uint64 }
+	wrongTag                                            uint64
 }
 
 // faults is a device that fails to order: SoftHSM behind a module that passes its calls.

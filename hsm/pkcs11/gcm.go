@@ -52,7 +52,12 @@ func (l *link) encrypt(w p11.SessionHandle, key p11.ObjectHandle, plaintext, aad
 	case ivAppended:
 		p.iv, want = nil, size+len(nonce)
 	}
-	out, err := m.gcmWith(false, w, key, p, plaintext, nonce)
+	out, err := repeated(m.overload, func() ([]byte, error) {
+		if l.iv.source == ivInParameters {
+			clear(nonce) // a failed try may have left its IV there
+		}
+		return m.gcmWith(false, w, key, p, plaintext, nonce)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -69,8 +74,12 @@ func (l *link) encrypt(w p11.SessionHandle, key p11.ObjectHandle, plaintext, aad
 }
 
 // decrypt decrypts sealed, which is nonce ‖ ciphertext ‖ tag. The arguments nonce and tag are lengths in bytes. The caller must have
-// checked that sealed is long enough for both.
+// checked that sealed is long enough for both. It is for the device's tests; a ciphertext that may be forged goes to decryptAndJudge.
 func (l *link) decrypt(w p11.SessionHandle, key p11.ObjectHandle, sealed, aad []byte, nonce, tag int) ([]byte, error) {
+	return repeated(l.token.module.overload, func() ([]byte, error) { return l.decryptOnce(w, key, sealed, aad, nonce, tag) })
+}
+
+func (l *link) decryptOnce(w p11.SessionHandle, key p11.ObjectHandle, sealed, aad []byte, nonce, tag int) ([]byte, error) {
 	p := gcmParameters{iv: sealed[:nonce], ivBits: 8 * nonce, aad: aad, tag: tag}
 	out := make([]byte, 0, len(sealed)-nonce) // the device may want room for the tag too
 	plaintext, err := l.token.module.gcmWith(true, w, key, p, sealed[nonce:], out)

@@ -17,6 +17,8 @@ import (
 
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/internal/drain"
+	"github.com/conclave-vault/conclave/hsm/keywrap"
+	"github.com/conclave-vault/conclave/hsm/soft"
 )
 
 // An import performs the steps of CKM_RSA_AES_KEY_WRAP separately, because more devices support the steps than the combined mechanism:
@@ -174,13 +176,23 @@ func (k *importKey) wrapUnderMaster(ctx context.Context, b hsm.Binding, imported
 	if n := len(wrapped) - k.pair.public.Size(); len(imported) > hsm.MaxImport || n < 16 || n%8 != 0 {
 		return out, hsm.NotUnwrapped(k.Form())
 	}
-	err = s.imports.with(s.link, func(w p11.SessionHandle) error {
-		out = hsm.WrappedKey{Binding: b}
-		out.Binding.PublicKey = spki
-		return s.link.withImported(w, k.pair, a, wrapped, func(o p11.ObjectHandle) error { return s.wrapImported(w, a, o, &out) })
+	var refused bool
+	err = s.imports.with(s.link, func(w p11.SessionHandle) (err error) {
+		try := func() error {
+			out = hsm.WrappedKey{Binding: b}
+			out.Binding.PublicKey = spki
+			return k.rewrap(w, a, wrapped, &out)
+		}
+		refused, err = inquiry{
+			try: try, known: func() error { return k.rewrapSample(w, a, b) },
+			mayRefuse: func(err error) bool { return !errors.Is(err, ErrModule) }, proves: rejectsWrappedKey,
+		}.judge(try())
+		return err
 	})
-	if err != nil {
+	if refused {
 		return out, k.explainRefusal(a, err)
+	} else if err != nil {
+		return out, err
 	}
 	if err := out.Validate(); err != nil {
 		return out, k.explainRefusal(a, err)
@@ -199,12 +211,37 @@ func (k *importKey) wrapUnderMaster(ctx context.Context, b hsm.Binding, imported
 	return out, cmp.Or(s.checkMaster(ctx, false), s.checkMaster(ctx, true))
 }
 
+// rewrap moves material from the import key to the master.
+func (k *importKey) rewrap(w p11.SessionHandle, a *algorithm, wrapped []byte, out *hsm.WrappedKey) error {
+	s := k.session
+	return s.link.withImported(w, k.pair, a, wrapped, func(o p11.ObjectHandle) error { return s.wrapImported(w, a, o, out) })
+}
+
+// rewrapSample is rewrap with material that is known to be good. The result is dropped.
+func (k *importKey) rewrapSample(w p11.SessionHandle, a *algorithm, b hsm.Binding) error {
+	material, spki, err := soft.Sample(a.id)
+	if err != nil {
+		return err
+	}
+	wrapped, err := k.pair.wrap(material)
+	if err != nil {
+		return err
+	}
+	b.PublicKey = spki
+	return k.rewrap(w, a, wrapped, &hsm.WrappedKey{Binding: b})
+}
+
+// wrap wraps material to the pair, as a client does.
+func (e *importPair) wrap(material []byte) ([]byte, error) {
+	if e.oaep.form == hsm.FormRSASHA1 {
+		return keywrap.WrapRSASHA1(e.public, material)
+	}
+	return keywrap.WrapRSA(e.public, material)
+}
+
 // explainRefusal returns the same error for every way in which the device can refuse imported material. The device's error codes do not
 // distinguish a damaged wrapping from a wrong key, so the message names both causes.
 func (k *importKey) explainRefusal(a *algorithm, err error) error {
-	if isTransient(err) || errors.Is(err, ErrModule) {
-		return err
-	}
 	k.session.token.log.Debug("the device refused imported material", "algorithm", a.id, "err", err)
 	cause := "it is not a key for " + string(a.id)
 	if a.isPair() {

@@ -242,7 +242,7 @@ func (s *session) adoptKept(h p11.SessionHandle, tag []byte) error {
 				hsm.ErrTokenDamaged, len(found), label)
 		}
 		if err := m.isRestricted(h, found[0]); err != nil {
-			return fmt.Errorf("%w: %s: %w", hsm.ErrTokenDamaged, label, err)
+			return damagedUnlessFailed(label, err)
 		}
 		*object = found[0]
 	}

@@ -31,6 +31,7 @@ type link struct {
 	pad          keyWrap     // its RFC 5649
 	importPair   *importPair // nil: it takes secret keys as plain bytes
 	iv           ivRule
+	wrongTag     p11.Error   // its answer to a wrong tag of AES-GCM
 	noLongNonce  error       // why it does not decrypt with a 16-byte IV; nil if it does
 	strictPublic atomic.Bool // see generatePair
 
@@ -127,7 +128,7 @@ func (l *link) fault(err error) error {
 	switch classOf(err) {
 	case lost, dropped: // of a master or of a node key, which is as good as all: working copies have workingCopy.fault
 		return l.lose(err)
-	case doubt:
+	case busy, doubt:
 		select {
 		case l.token.doubts <- struct{}{}:
 		default:

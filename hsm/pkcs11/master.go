@@ -120,25 +120,52 @@ const canaryAAD = "conclave/v1/canary"
 // errAnswer: an imported or kept master computes something else than it must.
 var errAnswer = errors.New("a master key fails its known-answer test")
 
-// checkCanary verifies one wrap key by known answer.
+// checkCanary verifies one wrap key by known answer. It returns errAnswer, or the device's error.
 func (s *session) checkCanary(ctx context.Context, kek p11.ObjectHandle, c canary) error {
+	return s.judgeWrapKey(ctx, func() error { return s.tryCanary(ctx, kek, c) })
+}
+
+// tryCanary has the device unwrap a canary's key, and decrypt with it.
+func (s *session) tryCanary(ctx context.Context, kek p11.ObjectHandle, c canary) error {
 	row, err := lookup(hsm.AES256GCM)
 	if err != nil {
 		return err
 	}
 	object, err := s.rawUnwrap(row, kek, c.Blob)
 	if err != nil {
-		return fmt.Errorf("%w: an RFC 5649 blob by %s: %w", errAnswer, s.link.pad, err)
+		return fmt.Errorf("an RFC 5649 blob by %s: %w", s.link.pad, err)
 	}
 	defer s.destroyObject(object)
 	err = s.link.pool.with(ctx, func(w p11.SessionHandle) error { // it decrypts, because not every device encrypts under a given nonce
-		_, err := s.token.module.gcm(true, w, object, c.Sealed[:nonceSize], []byte(canaryAAD), c.Sealed[nonceSize:], make([]byte, 0, tagSize))
+		_, err := s.link.decrypt(w, object, c.Sealed, []byte(canaryAAD), nonceSize, tagSize)
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("%w: CKM_AES_GCM under a key unwrapped by %s: %w", errAnswer, s.link.pad, err)
+		return fmt.Errorf("CKM_AES_GCM under a key unwrapped by %s: %w", s.link.pad, err)
 	}
 	return nil
+}
+
+// tryNewWrapKey is tryCanary with a wrap key that is made for the purpose, and so cannot be damaged.
+func (s *session) tryNewWrapKey(ctx context.Context) error {
+	value := make([]byte, keySize)
+	defer clear(value)
+	_, _ = rand.Read(value) // rand.Read never fails
+	c, err := newCanary(value)
+	if err != nil {
+		return err
+	}
+	var kek p11.ObjectHandle
+	t := masterTemplate(labelTrial, nil, false, p11.CKK_AES).with(usage(p11.CKA_UNWRAP)...).with(s.link.pad.only())
+	err = s.own(func(w p11.SessionHandle) (err error) {
+		kek, err = s.link.importSecret(w, t, value)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	defer s.destroyObject(kek)
+	return s.tryCanary(ctx, kek, c)
 }
 
 // bindCheckMessage is that of hsm.Master.Check.
@@ -164,7 +191,7 @@ type macFunc func(message []byte) ([]byte, error)
 func checkBindKey(compute macFunc, want []byte) error {
 	mac, err := compute([]byte(bindCheckMessage))
 	if err != nil {
-		return fmt.Errorf("%w: CKM_SHA256_HMAC: %w", errAnswer, err)
+		return fmt.Errorf("CKM_SHA256_HMAC: %w", err)
 	}
 	if !bytes.Equal(mac[:8], want) {
 		return fmt.Errorf("%w: CKM_SHA256_HMAC", errAnswer)
@@ -182,15 +209,15 @@ func (s *session) checkMaster(ctx context.Context, exportable bool) error {
 	if err == nil {
 		err = checkBindKey(func(message []byte) ([]byte, error) { return s.mac(ctx, message) }, s.info.Check.Bind)
 	}
-	return masterFault(ctx, err)
+	return masterFault(err)
 }
 
 // masterFault says what the failed test of a master in service means.
-func masterFault(ctx context.Context, err error) error {
+func masterFault(err error) error {
 	switch {
 	case classOf(err) == dropped: // it may be only the canary's object, and a check must not seal the token
 		return fmt.Errorf("%w: %s", hsm.ErrHandle, err.Error())
-	case isInconclusive(ctx, err):
+	case !errors.Is(err, errAnswer):
 		return err
 	}
 	return fmt.Errorf("%w: %w", hsm.ErrIntegrity, err)
@@ -209,9 +236,9 @@ func (s *session) checkValue(object p11.ObjectHandle, want []byte) error {
 	})
 }
 
-// damaged says so of a token whose masters do not answer, unless the module is lost.
+// damaged says so of a token whose masters answer wrongly.
 func damaged(err error) error {
-	if errors.Is(err, errAnswer) && !isTransient(err) {
+	if errors.Is(err, errAnswer) {
 		return fmt.Errorf("%w: %w", hsm.ErrTokenDamaged, err)
 	}
 	return err

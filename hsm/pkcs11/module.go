@@ -20,7 +20,7 @@ import (
 // one per file, counted: C_Initialize for its first user, C_Finalize after its last.
 type module struct {
 	path string // with symbolic links resolved
-	ctx  *p11.Ctx
+	ctx  binding
 	functions
 	info p11.Info
 
@@ -97,7 +97,7 @@ func loaded(opt Options) (*module, error) {
 	if modules.loaded == nil {
 		modules.loaded = make(map[string]*module)
 	}
-	m := &module{path: path, ctx: ctx, functions: f}
+	m := &module{path: path, ctx: binding{ctx, f.overload}, functions: f}
 	modules.loaded[path] = m
 	return m, nil
 }

@@ -120,14 +120,14 @@ func (t *Token) readNodeKeys(w p11.SessionHandle, found map[string]p11.ObjectHan
 		keys.identity, err = stdecdsa.ParseUncompressedPublicKey(elliptic.P256(), id)
 	}
 	if err != nil {
-		return keys, fmt.Errorf("%w: the node's identity key: %w", hsm.ErrTokenDamaged, err)
+		return keys, damagedUnlessFailed("the node's identity key", err)
 	}
 	ex := exchangeKeyOf(found)
 	if keys.exchange, err = ex.publicKey(t.module, w); err != nil && ex.seed { // a failed operation is no sign of damage
 		return keys, fmt.Errorf("the node's exchange key: %w", err)
 	}
 	if err != nil {
-		return keys, fmt.Errorf("%w: the node's exchange key: %w", hsm.ErrTokenDamaged, err)
+		return keys, damagedUnlessFailed("the node's exchange key", err)
 	}
 	return keys, nil
 }

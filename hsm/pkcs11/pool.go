@@ -68,7 +68,7 @@ func (p *pool) always(f func(p11.SessionHandle) error) error {
 func (p *pool) lend(s p11.SessionHandle, f func(p11.SessionHandle) error) error {
 	defer p.calls.leave(p.calls.enter())
 	err := p.run(s, f)
-	if classOf(err) != busy {
+	if classOf(err) != active {
 		p.idle <- s
 		return err
 	}
@@ -79,7 +79,7 @@ func (p *pool) lend(s p11.SessionHandle, f func(p11.SessionHandle) error) error 
 		p.rights <- struct{}{}
 		return errors.Join(err, again)
 	}
-	if err = p.run(s, f); classOf(err) != busy {
+	if err = p.run(s, f); classOf(err) != active {
 		p.idle <- s
 		return err
 	}

@@ -20,9 +20,38 @@ import (
 // promise what does not work, and some modules accept attributes that they do not enforce: nothing is believed that was not
 // tried. It runs under a master that nobody else has, and leaves nothing on the token.
 
-// probe fails with ErrModule if the module computes wrongly or does not enforce; what it merely lacks goes to Capabilities, at the first time: a device that
-// comes back is tried for what keys need of any.
+// probeRuns allows for one run that an overload disturbs, and two that agree.
+const probeRuns = 3
+
+// probe tests the device. A call that was turned away at every try looks like something that the device lacks. The findings of a run with
+// such calls therefore count only if the run before had as many: then it is the device's way to refuse. Otherwise the error is hsm.ErrBusy.
 func (t *Token) probe(ctx context.Context, l *link) error {
+	m, first := t.module, t.capabilities == nil
+	var last uint64
+	for range probeRuns {
+		before := m.abandoned.Load()
+		err := t.runProbe(ctx, l)
+		abandoned := m.abandoned.Load() - before
+		switch {
+		case abandoned == 0, isTransient(err), errors.Is(err, errNotEnforced), abandoned == last && err == nil:
+			return err
+		case abandoned == last:
+			return fmt.Errorf("%w: %s", hsm.ErrBusy, err.Error())
+		}
+		last = abandoned
+		if first {
+			t.capabilities = nil
+			m.rsa.mu.Lock()
+			m.rsa.rows, m.rsa.oaep = nil, nil
+			m.rsa.mu.Unlock()
+		}
+	}
+	return fmt.Errorf("%w: it turns away too many calls to be tested; try again when it has less to do", hsm.ErrBusy)
+}
+
+// runProbe fails with ErrModule if the module computes wrongly or does not enforce. What it merely lacks goes to Capabilities, at the
+// first time: a device that comes back is tried for what keys need of any.
+func (t *Token) runProbe(ctx context.Context, l *link) error {
 	m, err := probeMaster(1)
 	if err != nil {
 		return fmt.Errorf("testing the module: %w", err)
@@ -301,8 +330,10 @@ func exercise(ctx context.Context, c *workingCopy, spki []byte) error {
 		if err != nil {
 			return err
 		}
-		_, err = c.decryptGCM(ctx, sealed, message, c.link.iv.size)
-		return err
+		return c.token.module.repeat(func() error {
+			_, err := c.decryptGCM(ctx, sealed, message, c.link.iv.size)
+			return err
+		})
 	}
 	return nil
 }

@@ -114,7 +114,7 @@ func (g gcmTrial) checkEncryption(w p11.SessionHandle) error {
 }
 
 // checkDecryption checks that the device decrypts a ciphertext that Go has made with a nonce of the given size. It also checks that the
-// device refuses the ciphertext once its tag is altered.
+// device refuses the ciphertext once its tag is altered, and notes the code of that refusal.
 func (g gcmTrial) checkDecryption(nonce int) error {
 	sealed, err := g.expectedCiphertext([]byte(probeMessage)[:nonce])
 	if err != nil {
@@ -129,8 +129,14 @@ func (g gcmTrial) checkDecryption(nonce int) error {
 			return errWrongAnswer
 		}
 		sealed[len(sealed)-1] ^= 1
-		if _, err := g.decrypt(w, g.key, sealed, []byte(probeMessage), nonce, tagSize); err == nil {
+		_, err = g.decrypt(w, g.key, sealed, []byte(probeMessage), nonce, tagSize)
+		switch {
+		case err == nil:
 			return errors.New("the device accepts a wrong tag")
+		case classOf(err) == full:
+			return err
+		case nonce == nonceSize:
+			g.wrongTag = codeOf(err)
 		}
 		return nil
 	})

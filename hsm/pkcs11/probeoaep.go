@@ -146,11 +146,7 @@ var errOtherKey = errors.New("the result is another key")
 // tryImport checks that the device imports the test secret correctly. It also checks that the device refuses to unwrap the import's
 // temporary AES key into a readable object, which would reveal the secret.
 func (t oaepTrial) tryImport(w p11.SessionHandle, pair *importPair) error {
-	wrap := keywrap.WrapRSA
-	if pair.oaep.form == hsm.FormRSASHA1 {
-		wrap = keywrap.WrapRSASHA1
-	}
-	wrapped, err := wrap(pair.public, t.secret)
+	wrapped, err := pair.wrap(t.secret)
 	if err != nil {
 		return err
 	}

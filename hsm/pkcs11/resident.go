@@ -134,7 +134,7 @@ const (
 	roomWait  = 100 * time.Millisecond
 )
 
-var errFull = fmt.Errorf("%w: it is out of memory; lower hsm.pkcs11.sessions, or remove other objects from it", hsm.ErrDevice)
+var errFull = fmt.Errorf("%w: it is out of memory; lower hsm.pkcs11.sessions, or remove other objects from it", hsm.ErrBusy)
 
 // retryWithEviction runs f on the session w. While the device reports that it is out of memory, retryWithEviction evicts idle keys and runs
 // f again. f must therefore leave no objects behind when it fails. retryWithEviction returns errFull if eviction does not help.

@@ -158,8 +158,8 @@ func (r *rewrapping) Rewrap(ctx context.Context, k hsm.WrappedKey) (hsm.WrappedK
 	defer r.mu.Unlock()
 	out, err := r.onGoodSession(func() (out hsm.WrappedKey, err error) {
 		err = r.link.retryWithEviction(r.work, func(p11.SessionHandle) (err error) {
-			if out, err = r.rewrap(ctx, a, k); !isInconclusive(ctx, err) { // a damaged master rejects good keys
-				err = cmp.Or(masterFault(ctx, r.checkFormer(k.Binding.Exportable)), err)
+			if out, err = r.rewrap(ctx, a, k); !isInconclusive(err) { // a damaged master rejects good keys
+				err = cmp.Or(masterFault(r.checkFormer(ctx, k.Binding.Exportable)), err)
 			}
 			return err
 		})
@@ -174,7 +174,7 @@ func (r *rewrapping) Rewrap(ctx context.Context, k hsm.WrappedKey) (hsm.WrappedK
 // onGoodSession runs f, and once more on another session if an operation was left active on this one, as pool.lend does.
 func (r *rewrapping) onGoodSession(f func() (hsm.WrappedKey, error)) (out hsm.WrappedKey, err error) {
 	if r.work != 0 {
-		if out, err = f(); classOf(err) != busy {
+		if out, err = f(); classOf(err) != active {
 			return out, err
 		}
 		r.link.closeSession(r.work)
@@ -209,7 +209,7 @@ func (r *rewrapping) rewrap(ctx context.Context, a *algorithm, k hsm.WrappedKey)
 	}
 	out.Binding = k.Binding
 	out.Binding.Generation = r.to.info.Generation
-	out.Blob, err = m.wrap(r.work, r.link.pad.number, r.to.kek(k.Binding.Exportable), object)
+	out.Blob, err = r.wrap(object, k.Binding.Exportable)
 	if err != nil {
 		return out, fmt.Errorf("%s of %s key: %w", r.link.pad, withArticle(a.name), err)
 	}
@@ -225,17 +225,37 @@ func (r *rewrapping) formerMAC(message []byte) ([]byte, error) {
 }
 
 // checkFormer tests the keys of the former generation that open one key.
-func (r *rewrapping) checkFormer(exportable bool) error {
+func (r *rewrapping) checkFormer(ctx context.Context, exportable bool) error {
 	row, err := lookup(hsm.AES256GCM)
 	if err != nil {
 		return err
 	}
 	m, kek := r.link.token.module, r.from.kek(exportable)
-	object, err := m.ctx.UnwrapKey(r.work, r.link.pad.mechanism(), kek, r.canaries[kek], row.transitCopy())
+	err = r.session.judgeWrapKey(ctx, func() error {
+		object, err := m.ctx.UnwrapKey(r.work, r.link.pad.mechanism(), kek, r.canaries[kek], row.transitCopy())
+		if err != nil {
+			return check("C_UnwrapKey", err)
+		}
+		return m.destroyTransit(r.work, object)
+	})
 	if err != nil {
-		return fmt.Errorf("%w: %w", errAnswer, check("C_UnwrapKey", err))
+		return err
 	}
-	return cmp.Or(m.destroyTransit(r.work, object), checkBindKey(r.formerMAC, r.from.info.Check.Bind))
+	return checkBindKey(r.formerMAC, r.from.info.Check.Bind)
+}
+
+// wrap wraps a key under the new master. If the device refuses only this key, the error is not hsm.ErrBusy, so the other keys go on.
+func (r *rewrapping) wrap(object p11.ObjectHandle, exportable bool) (blob []byte, err error) {
+	kek, pad := r.to.kek(exportable), r.link.pad.number
+	try := func() (err error) {
+		blob, err = r.link.token.module.wrap(r.work, pad, kek, object)
+		return err
+	}
+	refused, err := inquiry{try: try, known: func() error { return r.link.wrapsTransit(r.work, kek, pad) }}.judge(try())
+	if refused {
+		return nil, fmt.Errorf("%w: %s", hsm.ErrDevice, err.Error())
+	}
+	return blob, err
 }
 
 // unwrap makes what can be wrapped again.

@@ -99,7 +99,7 @@ func TestRewrapBlamesTheDevice(t *testing.T) {
 	}
 	d.fail(cUnwrapKey, p11.CKR_FUNCTION_FAILED, 0, always)
 	_, err = w.Rewrap(t.Context(), k)
-	is(t, "on a device that fails", err, hsm.ErrDevice)
+	is(t, "on a device that fails", err, hsm.ErrBusy)
 	if errors.Is(err, hsm.ErrWrappedKey) {
 		t.Errorf("the key is blamed: %v", err)
 	}

@@ -76,7 +76,9 @@ func (s Sealer) Seal(secret []byte) (blob []byte, name string, err error) {
 func (s Sealer) Unseal(blob []byte) ([]byte, error) {
 	for _, scheme := range sealingSchemes {
 		if sealed, found := bytes.CutPrefix(blob, scheme.prefix()); found && len(sealed) > scheme.ivSize {
-			r, err := s.run(scheme.decrypt, sealed)
+			r, err := s.run(func(k sealingKey, sealed []byte) ([]byte, error) {
+				return repeated(k.ctx.load, func() ([]byte, error) { return scheme.decrypt(k, sealed) })
+			}, sealed)
 			return r.output, err
 		}
 	}
@@ -93,7 +95,7 @@ func (k sealingKey) seal(secret []byte) ([]byte, error) {
 		if scheme.keyType != k.keyType {
 			continue
 		}
-		sealed, err := scheme.roundTrip(k, secret)
+		sealed, err := repeated(k.ctx.load, func() ([]byte, error) { return scheme.roundTrip(k, secret) })
 		if err == nil {
 			return append(scheme.prefix(), sealed...), nil
 		}

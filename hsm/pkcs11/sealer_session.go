@@ -13,7 +13,7 @@ import (
 
 // sealingKey is a Sealer's key in an open session.
 type sealingKey struct {
-	ctx     *p11.Ctx
+	ctx     binding
 	session p11.SessionHandle
 	handle  p11.ObjectHandle
 	keyType uint

@@ -143,17 +143,18 @@ func (l *link) unwrapDataKey(w p11.SessionHandle, kek p11.ObjectHandle, epoch ui
 	if len(wrapped) != hsm.WrappedDataKeySize {
 		return nil, hsm.ErrVerify
 	}
-	open := func(nonce int) (err error) {
-		key, err = l.decrypt(w, kek, wrapped, hsm.DataKeyLabel(epoch), nonce, dataKeyTag(nonce))
-		return err
+	open := func(nonce int) ([]byte, error) {
+		return l.decryptAndJudge(w, kek, wrapped, hsm.DataKeyLabel(epoch), nonce, dataKeyTag(nonce))
 	}
-	if err = open(l.iv.size); err != nil {
-		err = judge(err, func() error { return l.tryGCMRoundTrip(w, kek, 0, 0) }, func() error { return open(l.iv.size) })
+	if key, err = open(l.iv.size); !errors.Is(err, hsm.ErrVerify) {
+		return key, err
 	}
-	if errors.Is(err, hsm.ErrVerify) {
-		if other := open(nonceSize + hsm.LongNonceSize - l.iv.size); other == nil || isTransient(other) {
-			return key, other
-		}
+	other := nonceSize + hsm.LongNonceSize - l.iv.size
+	if other == hsm.LongNonceSize && l.noLongNonce != nil {
+		return nil, hsm.ErrVerify
 	}
-	return key, err
+	if key, err = open(other); isInconclusive(err) || mayPass(err) {
+		return key, err
+	}
+	return nil, hsm.ErrVerify // the device may also refuse the other form's parameters
 }

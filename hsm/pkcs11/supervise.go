@@ -21,6 +21,9 @@ const (
 	beat = 5 * time.Second
 	// beatAgain is how soon it is looked at again after an answer that may have been an accident.
 	beatAgain = time.Second
+	// busyLooks is how many looks in a row a busy device may turn away: as long as a call may hang. Some modules answer so until they
+	// are initialised again.
+	busyLooks = int(hungBeats * beat / beatAgain)
 	// firstTry is how long a lost token waits for its first rebuilding: a device that restarts needs a moment. Each try after that
 	// waits twice as long, lastTry at most.
 	firstTry = 250 * time.Millisecond
@@ -32,9 +35,9 @@ func (t *Token) supervise() {
 	defer close(t.supervised)
 	misses := 0
 	for {
-		wait := beat
+		wait, doubts := beat, t.doubts
 		if misses > 0 {
-			wait = beatAgain
+			wait, doubts = beatAgain, nil // the failures of many callers must not hasten the next look
 		}
 		select {
 		case l := <-t.losses:
@@ -44,7 +47,7 @@ func (t *Token) supervise() {
 				return
 			}
 			continue
-		case <-t.doubts:
+		case <-doubts:
 		case <-t.opt.After(wait):
 			if l := t.link.Load(); wait == beat && l.calls.tick() {
 				l.loseHung()
@@ -61,7 +64,7 @@ func (t *Token) supervise() {
 var errNotAlive = errors.New("it is not logged in any more, or another token is in its slot")
 
 // look asks the device for its token and for the login. It gives the number of doubtful answers in a row; the second one counts as
-// a loss, because a sealed node costs a ceremony and a hiccup should not.
+// a loss, because a sealed node costs a ceremony and a hiccup should not. A busy device has busyLooks.
 func (t *Token) look(misses int) int {
 	l, err := t.begin()
 	if err != nil {
@@ -83,11 +86,13 @@ func (t *Token) look(misses int) int {
 	switch {
 	case err == nil:
 		return 0
-	case isGone(err) || errors.Is(err, errNotAlive) || misses > 0:
+	case isGone(err) || errors.Is(err, errNotAlive) || misses > 0 && !isBusy(err) || misses >= busyLooks:
 		t.awaitModule(l, func() { _ = l.lose(err) }) // logged there; it closes sessions, which can hang
 		return 0
 	}
-	t.log.Warn("the device returned an error and is checked", "err", err)
+	if misses == 0 {
+		t.log.Warn("the device returned an error and is checked", "err", err)
+	}
 	return misses + 1
 }
 
@@ -150,7 +155,7 @@ func (t *Token) rebuild(dead *link) bool {
 // isFinal reports what trying again can only make worse: a refused PIN, and a token that is not the one that was opened.
 func isFinal(err error) bool {
 	return classOf(err) == stop || errors.Is(err, hsm.ErrPIN) || errors.Is(err, hsm.ErrTokenDamaged) ||
-		errors.Is(err, ErrNoKeys) || errors.Is(err, ErrModule)
+		errors.Is(err, ErrNoKeys) || errors.Is(err, ErrModule) && !mayPass(err)
 }
 
 func (t *Token) giveUp(dead *link, err error) {

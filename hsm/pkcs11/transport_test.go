@@ -127,13 +127,14 @@ func TestImportAndExportLeaveNothing(t *testing.T) {
 	for _, call := range []int{cUnwrapKey, cWrapKey, cGenerateKey, cCreateObject} {
 		for after, failed := uint64(0), true; failed; after++ {
 			k, wrapped := offer(t, r.Token, der)
-			r.fail(call, p11.CKR_FUNCTION_FAILED, after, 1)
+			r.fail(call, p11.CKR_FUNCTION_FAILED, after, always)
 			w, err := k.Import(t.Context(), b, hsm.AppendPublicKey(wrapped, spki))
 			if err == nil {
 				_, err = r.Export(t.Context(), w, recipient(t, hsm.FormRSASHA1))
 			}
 			r.heal()
-			if failed = err != nil || call == cUnwrapKey && after < 5; after == 0 && !failed || after > 10 { // an opening is tried twice
+			wantNoVerdict(t, "a failed call", err)
+			if failed = err != nil; after == 0 && !failed || after > 10 {
 				t.Fatalf("call %d, after %d: %v", call, after, err)
 			}
 			wantObjects(t, r.Token, "after a failed call", before)

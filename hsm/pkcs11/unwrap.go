@@ -26,7 +26,7 @@ func (s *session) unwrapKey(ctx context.Context, a *algorithm, k hsm.WrappedKey)
 		return nil, err
 	}
 	r, err := s.unwrapBound(ctx, a, k)
-	if !isInconclusive(ctx, err) { // a damaged master rejects good keys
+	if !isInconclusive(err) { // a damaged master rejects good keys
 		err = cmp.Or(s.checkMaster(ctx, k.Binding.Exportable), err)
 	}
 	return r, err
@@ -110,7 +110,7 @@ func (m *module) possesses(w p11.SessionHandle, a *algorithm, object p11.ObjectH
 		}
 		return hsm.Verify(a.id, in, spki, signature)
 	case hsm.FamilyDecrypt:
-		return m.oaepWorks(w, a, object, public)
+		return m.repeat(func() error { return m.oaepWorks(w, a, object, public) })
 	}
 	mine, err := ecdh.P256().GenerateKey(rand.Reader)
 	if err != nil {

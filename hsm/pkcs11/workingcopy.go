@@ -147,15 +147,9 @@ func (c *workingCopy) decryptGCM(ctx context.Context, ciphertext, aad []byte, no
 		}
 		return nil
 	}
-	err = c.use(ctx, "decrypt", hsm.FamilyCipher, valid, func(w p11.SessionHandle) error {
-		open := func() (err error) {
-			plaintext, err = c.link.decrypt(w, c.object, ciphertext, aad, nonce, tagSize)
-			return err
-		}
-		if err := open(); err != nil {
-			return c.judgeGCM(w, err, open)
-		}
-		return nil
+	err = c.use(ctx, "decrypt", hsm.FamilyCipher, valid, func(w p11.SessionHandle) (err error) {
+		plaintext, err = c.link.decryptAndJudge(w, c.object, ciphertext, aad, nonce, tagSize)
+		return err
 	})
 	return plaintext, err
 }

@@ -70,6 +70,7 @@ var named = []struct {
 	{"import-keys", ErrImportKeys, NotNow},
 	{"not-enrolled", ErrNotEnrolled, NotNow},
 	{"wrong-key", guard.ErrWrongKey, Final},
+	{unnamed, hsm.ErrBusy, NotNow}, // it has the name of the next row, which older nodes know; see fault.Busy
 	{"device", hsm.ErrDevice, NotThisKey},
 	{"device-closed", hsm.ErrClosed, NotNow}, // this node is stopping
 	{"dropped", hsm.ErrHandle, NotThisKey},
@@ -92,7 +93,7 @@ func NodeError(text string) error { return &carried{errOfThisNode, text} }
 // NameOf returns the identifier by which other nodes and clients know an error's cause, or "".
 func NameOf(err error) string {
 	for _, n := range named {
-		if errors.Is(err, n.err) {
+		if n.name != unnamed && errors.Is(err, n.err) {
 			return n.name
 		}
 	}

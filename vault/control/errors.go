@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
+	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/vault/guard"
 )
 
@@ -72,6 +73,7 @@ type fault struct {
 	Message string        `cbor:"message"`
 	Refused *Refused      `cbor:"refused,omitempty"`
 	Pending *PendingError `cbor:"pending,omitempty"`
+	Busy    bool          `cbor:"busy,omitempty"` // the device's error is hsm.ErrBusy
 }
 
 // carried is a fault as an error again: its text is the other node's, its identity is the sentinel's.
@@ -86,7 +88,7 @@ func (c *carried) Unwrap() error { return c.sentinel }
 func toFault(err error) *fault {
 	f := &fault{Message: strings.ToValidUTF8(err.Error(), "?")} // it may quote anything
 	if !errors.As(err, &f.Refused) && !errors.As(err, &f.Pending) {
-		f.Name = NameOf(err)
+		f.Name, f.Busy = NameOf(err), errors.Is(err, hsm.ErrBusy)
 	}
 	return f
 }
@@ -97,6 +99,8 @@ func (f *fault) toError() error {
 		return f.Refused
 	case f.Pending != nil:
 		return f.Pending
+	case f.Busy && f.Name == NameOf(hsm.ErrBusy):
+		return &carried{hsm.ErrBusy, f.Message}
 	}
 	for _, n := range named {
 		if n.name != unnamed && n.name == f.Name {

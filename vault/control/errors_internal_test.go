@@ -70,6 +70,15 @@ func TestNamedErrorsKeepTheirMeaningBetweenNodes(t *testing.T) {
 	}
 }
 
+func TestABusyDeviceCrossesNodesUnderAnOldName(t *testing.T) {
+	if got := sent(t, hsm.ErrBusy); !errors.Is(got, hsm.ErrBusy) || RetryOf(got) != NotNow || toFault(got).Name != "device" {
+		t.Errorf("it became %+v", toFault(got))
+	}
+	if got := sent(t, hsm.ErrDevice); errors.Is(got, hsm.ErrBusy) || RetryOf(got) != NotThisKey {
+		t.Errorf("another failure became %+v", toFault(got))
+	}
+}
+
 func TestARefusalCrossesNodes(t *testing.T) {
 	for code := fsm.CodeInvalid; code <= fsm.CodeUnsupported; code++ {
 		want := &Refused{Code: code, Message: "key \"a\" is \u00e4 <b>"}

@@ -20,7 +20,7 @@ func (g *Guard) attempt(ctx context.Context, req Request, do func(context.Contex
 			return Selected{}, err
 		}
 		used, err := do(ctx, first.selected())
-		if err != nil || isDead(used) || isFaulty(used) || req.misses(used) {
+		if err != nil || isDead(used) || isFaulty(used) || errors.Is(used, hsm.ErrBusy) || req.misses(used) {
 			c.refund() // the HSM did nothing that counts
 		}
 		if err != nil {

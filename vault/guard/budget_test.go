@@ -127,9 +127,11 @@ func TestAnOperationWithoutTheHSMIsNotCounted(t *testing.T) {
 	n.create("mac", hsm.HMACSHA256, "")
 	c := n.counting(t)
 	c.limit(fsm.UseLimit{Amount: fsm.Amount{Operations: 1}, Exact: true})
-	_, err := c.guard.Use(context.Background(), guard.Request{Caller: c.admin, Op: fsm.OpMAC, Name: "mac"},
-		func(context.Context, guard.Key, guard.Selected) error { return hsm.ErrHandle })
-	want(t, err, hsm.ErrHandle)
+	for _, failure := range []error{hsm.ErrHandle, hsm.ErrBusy} {
+		_, err := c.guard.Use(context.Background(), guard.Request{Caller: c.admin, Op: fsm.OpMAC, Name: "mac"},
+			func(context.Context, guard.Key, guard.Selected) error { return failure })
+		want(t, err, failure)
+	}
 	if got, err := c.times(fsm.OpMAC, 0); got != 1 || !errors.Is(err, errSpent) {
 		t.Errorf("%d operations after one that the HSM never saw: %v", got, err)
 	}

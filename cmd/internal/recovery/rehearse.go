@@ -173,7 +173,7 @@ func tryUnder(ctx context.Context, t token.Token, state *fsm.State, master *hsm.
 				if ctx.Err() != nil {
 					return ctx.Err()
 				}
-				if errors.Is(err, hsm.ErrIntegrity) {
+				if errors.Is(err, hsm.ErrIntegrity) || errors.Is(err, hsm.ErrBusy) {
 					return kind.New(kind.Unavailable, fmt.Sprintf("opening key %s version %d: %v", k.Name, v.Version, err),
 						map[string]string{kind.MetaTry: "rehearse on another machine or HSM; this failure says nothing about the backup"})
 				}

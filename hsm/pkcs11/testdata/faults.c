@@ -16,7 +16,7 @@ typedef word (*fn)(word, word, word, word, word, word, word, word);
 typedef struct { unsigned char version[2]; fn function[68]; } list;
 
 enum { CALLS = 68, Initialize = 0, Finalize = 1, GetTokenInfo = 6, OpenSession = 12, CloseSession = 13, CloseAllSessions = 14,
-	CreateObject = 20 };
+	Login = 18, CreateObject = 20, Encrypt = 30, Decrypt = 34, Sign = 43 };
 
 // The layout is known to the tests as well: all fields are 64 bits.
 struct control {
@@ -28,6 +28,9 @@ struct control {
 	uint64_t derives;    // objects are made with CKA_DERIVE, and without CKA_ALLOWED_MECHANISMS
 	// slow: microseconds that a call takes longer; hold: it does not return as long as this is not 0
 	struct { uint64_t answer, skip, times, calls, slow, hold; } rule[CALLS];
+	// An overloaded device answers calls from the number "first" on with "answer": "percent" of them by chance, or each "period"th.
+	struct { uint64_t answer, first, percent, period, chance, calls; } load;
+	uint64_t wrongTag;   // what C_Decrypt answers instead of REAL's CKR_GENERAL_ERROR; 0: that code
 };
 
 static struct control *control;
@@ -79,6 +82,20 @@ static word planned(int n) {
 	return answer;
 }
 
+// overloaded is what an overloaded device answers to a call; 0: nothing.
+static word overloaded(int n) {
+	word answer = 0;
+	pthread_mutex_lock(&mutex);
+	if (control->load.answer && n >= control->load.first && n != Login) {
+		control->load.calls++;
+		control->load.chance = control->load.chance * 6364136223846793005u + 1442695040888963407u;
+		if (control->load.period ? control->load.calls % control->load.period == 0 : (control->load.chance >> 33) % 100 < control->load.percent)
+			answer = control->load.answer;
+	}
+	pthread_mutex_unlock(&mutex);
+	return answer;
+}
+
 static void count(int n) {
 	pthread_mutex_lock(&mutex);
 	if (n == OpenSession) open_++;
@@ -105,11 +122,15 @@ static word permissive(word session, word template, word count, word object) {
 static word call(int n, word a, word b, word c, word d, word e, word f, word g, word h) {
 	word r = planned(n);
 	if (r) return r;
+	word refusal = overloaded(n);
+	if (refusal && n != Encrypt && n != Decrypt && n != Sign) return refusal; // these three must still end their operation
 	enter(n, a);
 	if (control->rule[n].slow) usleep(control->rule[n].slow);
 	while (__atomic_load_n(&control->rule[n].hold, __ATOMIC_ACQUIRE)) usleep(500);
 	r = n == CreateObject && control->derives ? permissive(a, b, c, d) : real->function[n](a, b, c, d, e, f, g, h);
 	leave(n, a);
+	if (refusal) return refusal;
+	if (n == Decrypt && r == 0x5 && control->wrongTag) return control->wrongTag;
 	if (r == 0) count(n);
 	if (n == GetTokenInfo) control->heap = mallinfo2().uordblks + mallinfo2().hblkhd;
 	if (r == 0 && n == GetTokenInfo && control->announced) {

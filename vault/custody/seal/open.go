@@ -132,10 +132,28 @@ func (k *Keeper) importMaster(ctx context.Context, s *fsm.State, master *hsm.Mas
 	if k.cfg.Mode == Persistent {
 		keep = &hsm.Persistence{ClusterID: master.ClusterID, Generation: master.Generation, UnsealedAt: s.Applied()}
 	}
-	if err := k.cfg.Token.ImportMaster(ctx, master, keep); err != nil {
+	if err := whileBusy(ctx, func() error { return k.cfg.Token.ImportMaster(ctx, master, keep) }); err != nil {
 		return fmt.Errorf("importing the master into the HSM: %w", err)
 	}
 	return nil
+}
+
+// A busy device gets three seconds to take a master, which fits into a client's wait for one node.
+const busyTries, busyPause = 12, 250 * time.Millisecond
+
+// whileBusy repeats a step that needs the master in host memory. If the step fails, custodians may have to bring the master again.
+func whileBusy(ctx context.Context, step func() error) error {
+	for try := 0; ; try++ {
+		err := step()
+		if !errors.Is(err, hsm.ErrBusy) || try == busyTries {
+			return err
+		}
+		select {
+		case <-time.After(busyPause):
+		case <-ctx.Done():
+			return err
+		}
+	}
 }
 
 // reportUnsealed tells the cluster. If a seal order came between, the state machine refuses and the node seals again.

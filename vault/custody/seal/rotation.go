@@ -71,7 +71,11 @@ func (r *rotation) install(ctx context.Context, s *fsm.State, master *hsm.Master
 		if err := r.k.importMaster(ctx, s, master); err != nil || former == nil {
 			return nil, err
 		}
-		rewrapping, err := beginRewrap(ctx, r.k.cfg.Token, former, master)
+		var rewrapping hsm.Rewrapping
+		err := whileBusy(ctx, func() (err error) {
+			rewrapping, err = beginRewrap(ctx, r.k.cfg.Token, former, master)
+			return err
+		})
 		if err == nil {
 			r.open.Store(true)
 			return rewrapping, nil
@@ -232,6 +236,8 @@ func (p *pass) run(ctx context.Context) error {
 func (p *pass) add(ctx context.Context, old hsm.WrappedKey) error {
 	w, err := p.k.cfg.Guard.Rewrap(ctx, old)
 	switch retry := control.RetryOf(err); {
+	case errors.Is(err, hsm.ErrBusy) && len(p.batch) > 0: // the device may never last for a whole batch
+		return errors.Join(err, p.commit(ctx))
 	case retry == control.NotNow, retry == control.TimedOut, ctx.Err() != nil:
 		return errors.Join(err, ctx.Err())
 	case err != nil:
@@ -256,10 +262,15 @@ func (p *pass) skip(w hsm.WrappedKey, why error) {
 // commit replaces the batch in the state. The old form is gone then, so each key must first open in the other nodes' HSMs, which may be of another make.
 func (p *pass) commit(ctx context.Context) error {
 	bad := map[int]bool{}
+	var busy error
 	p.others = slices.DeleteFunc(p.others, func(n fsm.NodeID) bool {
 		ctx, cancel := context.WithTimeout(ctx, tryTime)
 		defer cancel()
 		refused, err := control.Ask[[]int](ctx, p.k.plane, n, kindTry, p.batch)
+		if errors.Is(err, hsm.ErrBusy) { // unlike a node that is away, it can answer soon
+			busy = fmt.Errorf("node %s cannot try the rewrapped keys now: %w", n, err)
+			return false
+		}
 		for _, i := range refused {
 			if i >= 0 && i < len(p.batch) && !p.alreadyRejects(ctx, n, p.former[i]) {
 				bad[i] = true
@@ -271,6 +282,9 @@ func (p *pass) commit(ctx context.Context) error {
 		}
 		return err != nil
 	})
+	if busy != nil {
+		return busy
+	}
 	cmd := fsm.RewrapKeys{Node: p.k.plane.Node, Generation: p.generation}
 	for i, w := range p.batch {
 		if !bad[i] {
