@@ -86,7 +86,7 @@ func authorityFromPB(r *vaultpb.IssueAuthorityRequest) issuer.Authority {
 		Issuer: fsm.KeyName(r.GetName()), Subject: issuer.Subject{CSR: r.GetCsr(), Key: fsm.KeyName(r.GetKey())},
 		Name: each(r.GetSubject(), labelFromPB), Life: duration(r.GetLife()), PathLength: r.GetPathLength(),
 		Permitted: r.GetPermitted(), Excluded: r.GetExcluded(), Usages: r.GetUsages(), Policies: r.GetPolicies(), URIs: r.GetUris(),
-		Inherit: each(r.GetInherit(), func(term string) issuer.Term { return issuer.Term(term) }),
+		Inherit: each(r.GetInherit(), func(term string) issuer.Term { return issuer.Term(term) }), KeyID: r.GetKeyIdentifier(),
 	}
 }
 

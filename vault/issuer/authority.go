@@ -259,6 +259,8 @@ type Authority struct {
 	URIs                []string `json:",omitempty"` // subject alternative names, such as the SPIFFE ID of a trust domain
 	// Inherit names the terms that come from the present certificate of Key instead, if it has one.
 	Inherit []Term `json:",omitempty"`
+	// KeyID is the subject key identifier of an external CA, in hexadecimal. Empty: see externalKeyID.
+	KeyID string `json:",omitempty"`
 }
 
 // constraints are one side of the name constraints of a certificate.
@@ -419,6 +421,13 @@ func (a Authority) under(by authority, s *fsm.State, request *x509.CertificateRe
 	if err != nil {
 		return next, err
 	}
+	if a.Key == "" {
+		if next.SubjectKeyId, next.warning, err = a.externalKeyID(s, request, by, now); err != nil {
+			return next, err
+		}
+	} else if a.KeyID != "" {
+		return next, invalid("a key identifier can be chosen only for an external CA, and %s is a key of this cluster", a.Key)
+	}
 	life := cmp.Or(next.terms.Life, intermediateLife)
 	if a.Key == a.Issuer {
 		life = cmp.Or(next.terms.Life, rootLife)
@@ -510,6 +519,9 @@ func (k *Keeper) IssueAuthority(ctx context.Context, c policy.Principal, id fsm.
 	}
 	if uris := next.terms.URIs; len(uris) > 0 {
 		shown["uris"] = strings.Join(uris, " ")
+	}
+	if a.KeyID != "" {
+		shown["key_identifier"] = fmt.Sprintf("%X", next.SubjectKeyId)
 	}
 	if others := unnamedExtensions(next.Certificate); others != "" {
 		shown["other_extensions"] = others

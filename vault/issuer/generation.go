@@ -225,9 +225,7 @@ func (a Authority) follow(s *fsm.State, request *x509.CertificateRequest, by aut
 	if next.Certificate, err = a.inheriting(Authority{}).draft(request.PublicKey, subject, g, by); err != nil {
 		return successor{}, invalid("%w", err)
 	}
-	if next.SubjectKeyId = g.keptKeyID(); next.SubjectKeyId == nil {
-		next.SubjectKeyId, next.warning = requestedKeyID(request, by)
-	}
+	next.SubjectKeyId = g.keptKeyID()
 	if len(a.Inherit) == 0 {
 		return next, nil
 	}

@@ -2,10 +2,12 @@ package issuer
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
+	"encoding/hex"
 	"fmt"
 	"slices"
 	"strings"
@@ -68,11 +70,110 @@ func requestedKeyID(request *x509.CertificateRequest, by authority) (id []byte, 
 	if rest, err := asn1.Unmarshal(request.Extensions[at].Value, &id); err != nil || len(rest) > 0 || len(id) == 0 {
 		return nil, ignored + "it cannot be read"
 	}
-	// Verifiers could take the new CA for the one above it, and its CRL for that CA's.
-	if slices.ContainsFunc(by.chain, func(above *x509.Certificate) bool { return bytes.Equal(keyIDOf(above), id) }) {
+	if by.hasKeyID(id) {
 		return nil, ignored + "a CA in the signing chain has it"
 	}
 	return id, ""
+}
+
+// hasKeyID reports whether a CA in the chain has an identifier. Verifiers could take a new CA with it for that one, and its CRL too.
+func (a authority) hasKeyID(id []byte) bool {
+	return slices.ContainsFunc(a.chain, func(above *x509.Certificate) bool { return bytes.Equal(keyIDOf(above), id) })
+}
+
+// externalKeyID returns the identifier for an external CA: the chosen one, or else the one that this parent's unexpired certificates for
+// the key have, or else the request's. nil stands for the derived identifier.
+func (a Authority) externalKeyID(
+	s *fsm.State, request *x509.CertificateRequest, by authority, now time.Time,
+) (id []byte, warning string, err error) {
+	inUse, err := keyIDsInUse(s, a.Issuer, request, now)
+	if err != nil {
+		return nil, "", err
+	}
+	if a.KeyID != "" {
+		return chosenKeyID(a.KeyID, inUse, by)
+	}
+	id, warning = requestedKeyID(request, by)
+	switch len(inUse) {
+	case 0:
+		return id, warning, nil
+	case 1:
+		kept := inUse[0]
+		if id != nil && !bytes.Equal(id, kept.id) {
+			warning = fmt.Sprintf("the certificate keeps the subject key identifier %s instead of the request's %X, so what this CA has "+
+				"issued still verifies; to change it, use --key-identifier", kept, id)
+		}
+		return kept.id, warning, nil
+	}
+	var all []string
+	for _, used := range inUse {
+		all = append(all, used.String())
+	}
+	return nil, "", invalid("the unexpired certificates of %s for this key have different subject key identifiers: %s; pass the one "+
+		"that this CA's own certificates name as --key-identifier; see: conclave help ca-key-identifier", a.Issuer, strings.Join(all, ", "))
+}
+
+// chosenKeyID reads an identifier as OpenSSL or this program prints it.
+func chosenKeyID(text string, inUse []usedKeyID, by authority) (id []byte, warning string, err error) {
+	if id, err = hex.DecodeString(strings.ReplaceAll(text, ":", "")); err != nil || len(id) == 0 {
+		return nil, "", invalid("the key identifier %.80q is not hexadecimal, such as 0A1B2C or 0A:1B:2C", text)
+	}
+	if by.hasKeyID(id) {
+		return nil, "", invalid("a CA in the signing chain has the key identifier %X; choose another", id)
+	}
+	var others []string
+	for _, used := range inUse {
+		if !bytes.Equal(used.id, id) {
+			others = append(others, fmt.Sprintf("%X", used.id))
+		}
+	}
+	if len(others) > 0 {
+		warning = fmt.Sprintf("certificates that name %s as their issuer do not verify under this one; see: conclave help ca-key-identifier",
+			strings.Join(others, " or "))
+	}
+	return id, warning, nil
+}
+
+// usedKeyID is an identifier with the first certificate that has it.
+type usedKeyID struct {
+	id    []byte
+	first *fsm.Issued
+}
+
+func (u usedKeyID) String() string {
+	revoked := ""
+	if u.first.Revoked() {
+		revoked = ", revoked"
+	}
+	return fmt.Sprintf("%X (serial %s, signed %s%s)", u.id, u.first.Serial, u.first.At.Time().UTC().Format(time.DateOnly), revoked)
+}
+
+// keyIDsInUse returns the identifiers that a parent's unexpired CA certificates give to a request's key, the oldest first. Revoked
+// certificates count, because what was issued under a superseded one still names its identifier.
+func keyIDsInUse(s *fsm.State, parent fsm.KeyName, request *x509.CertificateRequest, now time.Time) ([]usedKeyID, error) {
+	spki, err := x509.MarshalPKIXPublicKey(request.PublicKey)
+	if err != nil {
+		return nil, invalid("%w", err)
+	}
+	key := fsm.Fingerprint(sha256.Sum256(spki))
+	var records []*fsm.Issued
+	for c := range s.Issuers().IssuedBy(parent, "") {
+		if c.Subject == key && c.NotAfter.Time().After(now) {
+			records = append(records, c)
+		}
+	}
+	slices.SortStableFunc(records, func(a, b *fsm.Issued) int { return cmp.Compare(a.At, b.At) })
+	var all []usedKeyID
+	for _, record := range records {
+		c, err := x509.ParseCertificate(record.Certificate)
+		if err != nil || !c.IsCA { // a restore may have lost the certificate
+			continue
+		}
+		if id := keyIDOf(c); !slices.ContainsFunc(all, func(used usedKeyID) bool { return bytes.Equal(used.id, id) }) {
+			all = append(all, usedKeyID{id, record})
+		}
+	}
+	return all, nil
 }
 
 // checkKeyID refuses a certificate that would separate a version's CRL from the certificates that the version has issued.

@@ -501,13 +501,34 @@ func caSignAuthority(e *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if err := checkKeyIdentifier(reply, req.GetKeyIdentifier()); err != nil {
+			return err
+		}
 		return handOut(e, reply, out, reply.GetCertificate()+reply.GetChain())
 	})
 	subject = authorityFlags(c, req)
+	c.Flags().StringVar(&req.KeyIdentifier, "key-identifier", "",
+		"subject key identifier in `hex` (default: that of this CA's unexpired certificate for the same key, otherwise the request's)")
 	c.Flags().StringVar(&csr, "csr", "", "PEM `file` with the certificate signing request; - is stdin")
 	c.Flags().StringVar(&out, "out", cli.StandardStream, "output `file` for the certificate and its chain")
 	cli.Required(c, "csr")
 	return c
+}
+
+// checkKeyIdentifier withholds the certificate of an older node, which ignores --key-identifier.
+func checkKeyIdentifier(reply *vaultpb.IssuedReply, chosen string) error {
+	block, _ := pem.Decode([]byte(reply.GetCertificate()))
+	if chosen == "" || block == nil {
+		return nil
+	}
+	signed, err := x509.ParseCertificate(block.Bytes)
+	if err != nil || strings.EqualFold(fmt.Sprintf("%x", signed.SubjectKeyId), strings.ReplaceAll(chosen, ":", "")) {
+		return err
+	}
+	issued := reply.GetIssued()
+	return kind.New(kind.Unsupported, fmt.Sprintf("the node ignored --key-identifier, and signed certificate %s with the identifier %X; "+
+		"do not use that certificate", issued.GetSerial(), signed.SubjectKeyId),
+		map[string]string{kind.MetaTry: "upgrade every node (conclave help upgrade), then repeat this command"})
 }
 
 func caPublish(e *cli.Env) *cobra.Command {
