@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/node/config"
 	"github.com/conclave-vault/conclave/cmd/internal/node/datadir"
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/hsm/pkcs11"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/identity/members"
@@ -373,6 +374,20 @@ func TestAStartBeforeTheFounding(t *testing.T) {
 	}
 	if all := p.contents(); len(all) != 0 {
 		t.Errorf("a refused start left %d files", len(all))
+	}
+}
+
+func TestAFirstStartNamesAMissingModule(t *testing.T) {
+	t.Parallel()
+	if !pkcs11.Available {
+		t.Skip("the build has no PKCS #11 backend")
+	}
+	p := newPlace(t)
+	module := filepath.Join(t.TempDir(), "vendor.so")
+	p.cfg.HSM.Type, p.cfg.HSM.PKCS11 = config.PKCS11Type, config.PKCS11{Module: module, Token: "n1"}
+	p.cfg.Join.TokenFile, p.cfg.Seal = filepath.Join(t.TempDir(), "token"), "peers"
+	if err := p.start(); err == nil || !strings.Contains(err.Error(), module) || errors.Is(err, datadir.ErrNoCluster) {
+		t.Errorf("%v", err)
 	}
 }
 

@@ -146,9 +146,6 @@ func (n *node) openToken(context.Context) (err error) {
 	} else {
 		n.token, err = token.OpenForServer(n.cfg, false, n.log)
 	}
-	if stranger && errors.Is(err, fs.ErrNotExist) {
-		return member // what else is missing comes with joining
-	}
 	if _, lost := os.Stat(datadir.TokenPath(n.cfg.DataDir)); errors.Is(err, hsm.ErrTokenDamaged) || err != nil && !stranger && n.cfg.HSM.Type == config.SoftType && errors.Is(lost, fs.ErrNotExist) {
 		return fmt.Errorf("this node's keys: %w; %s", err, datadir.TokenBack)
 	}
