@@ -119,7 +119,8 @@ func TestUnfitDevicesAreRefused(t *testing.T) {
 		"IV_IN_PARAMETERS IV_STUCK=0":  "did not generate an IV",
 		"IV_APPENDED=16 IV_STUCK=7":    "repeats its IV",
 		"NO_DATA_OBJECTS":              "seal: persistent needs data objects",
-		"OBJECTS=8":                    "master rotation: rewrap: importing conclave-rewrap-target: hsm: the device failed, and may be busy or full: it is out of memory",
+		"OBJECTS=8": "master rotation: rewrap: importing conclave-rewrap-target: " + hsm.ErrBusy.Error() +
+			": it is out of memory",
 	} {
 		t.Run(modes, func(t *testing.T) {
 			token, err := pkcs11.Create(initializedOn(t, withManners(t, strings.Fields(modes)...)), pin)

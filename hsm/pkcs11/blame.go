@@ -17,7 +17,7 @@ import (
 
 // Users discard data that "does not verify", and operators restore a key that "is damaged", so neither may be said because a device failed.
 // An input is blamed only for a wrong value, or for a code that speaks of the input. But modules also refuse inputs with general codes
-// (SoftHSM 2.6.1 answers a wrong tag with CKR_GENERAL_ERROR), and an overloaded device uses those codes too. An inquiry tells the two apart.
+// (SoftHSM 2.6.1 answers a wrong tag with CKR_GENERAL_ERROR), and an overloaded device uses those codes too. An inquiry tells which.
 
 // ckrAEADDecryptFailed is of PKCS#11 3.0.
 const ckrAEADDecryptFailed = 0x42
