@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// A rule that has moved must be noticed by the short tests, and not only in the full suite.
+// A rule that has moved must be noticed by the short tests, and not only before a release.
 func TestPlantedFaultsAreWhereTheyWere(t *testing.T) {
 	goFiles(t, ".") // Go's test cache notices changes only in files that the test process reads
 	checkout(t).bash(t, "scripts/planted.sh check")

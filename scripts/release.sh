@@ -47,7 +47,7 @@ if [ -z "$trial" ]; then
   [ -z "$(git status --porcelain)" ] || die "there are changes that are not committed; a release is made of what everybody can check out"
   [ -n "$tags" ] || die "this commit has no tag; make one: git tag -s $tag"
   [ -r "${CONCLAVE_RELEASE_KEY:-}" ] || die "name the SSH key to sign with in CONCLAVE_RELEASE_KEY"
-  ./scripts/test.sh report >&2 || die "a release needs every part of the tests to have passed on its own commit"
+  ./scripts/test.sh report >&2 || die "this commit has not passed the release gate; see the report above"
   GOTOOLCHAIN=
 fi
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || echo 0)

@@ -18,12 +18,13 @@ type sandbox string
 
 // newSandbox returns a git repository with the real runner, a small module and a table of its own. The module's program imports lib.
 // Each part notes in ../ran that it ran, and then runs the script ../NAME.sh if a test has written one.
+// The gate's first rule has the parts program and product, and its second rule has suite. The first commit is the previous release.
 func newSandbox(t *testing.T) sandbox {
 	t.Helper()
 	testgate.NeedProgram(t, "git")
 	s := sandbox(filepath.Join(t.TempDir(), "checkout"))
 	for _, name := range []string{
-		"test.sh", "fuzz.sh", "release.sh", "test/table.sh", "test/full.sh", "test/run.sh",
+		"test.sh", "fuzz.sh", "patches.sh", "release.sh", "test/table.sh", "test/results.sh", "test/gate.sh", "test/released.sh", "test/run.sh",
 	} {
 		text, err := os.ReadFile(name)
 		if err != nil {
@@ -36,11 +37,13 @@ func newSandbox(t *testing.T) sandbox {
 		"program/main.go":          "package main\n\nimport _ \"example.com/m/lib\"\n",
 		"lib/lib.go":               "package lib\n",
 		"lib/lib_test.go":          "package lib\n",
+		".ci/run":                  "./scripts/test.sh\n",
 		"scripts/packages.sh":      "",
 		"scripts/test/products.sh": "",
 		"scripts/test/parts.sh": `
 			act() { echo $1 >>../ran; [ ! -e ../$1.sh ] || . ../$1.sh; }
 			quick=(program)
+			promises=(product)
 			part program P
 			part suite S
 			part product K
@@ -52,7 +55,15 @@ func newSandbox(t *testing.T) sandbox {
 	}
 	s.bash(t, "chmod +x scripts/*.sh; git init -q")
 	s.commit(t)
+	s.freeze(t)
 	return s
+}
+
+// freeze makes the current commit the previous release.
+func (s sandbox) freeze(t *testing.T) {
+	t.Helper()
+	s.add(t, "cmd/e2e/releases/releases.txt", "0.1 "+s.head(t)+" 2 1\n")
+	s.commit(t)
 }
 
 // add appends text to a file, which need not exist.
@@ -75,7 +86,8 @@ func (s sandbox) bash(t *testing.T, script string) string {
 	cmd := exec.Command("bash", "-e", "-c", script)
 	cmd.Dir, cmd.Stderr = string(s), &stderr
 	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "GIT_") }),
-		"GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_NOSYSTEM=1", "GIT_CEILING_DIRECTORIES="+filepath.Dir(string(s)))
+		"GIT_CONFIG_GLOBAL=/dev/null", "GIT_CONFIG_NOSYSTEM=1", "GIT_CEILING_DIRECTORIES="+filepath.Dir(string(s)),
+		"GIT_AUTHOR_NAME=test", "GIT_AUTHOR_EMAIL=test@example.com", "GIT_COMMITTER_NAME=test", "GIT_COMMITTER_EMAIL=test@example.com")
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("%s: %v\n%s%s", script, err, out, &stderr)
@@ -83,9 +95,10 @@ func (s sandbox) bash(t *testing.T, script string) string {
 	return string(out)
 }
 
+// commit commits the checkout, with a source that no earlier commit has.
 func (s sandbox) commit(t *testing.T) {
 	t.Helper()
-	s.bash(t, "git add -A; git -c user.name=test -c user.email=test@example.com commit -q --allow-empty -m change")
+	s.bash(t, "echo change >>../changes; cp ../changes .; git add -A; git commit -q -m change")
 }
 
 // machine gives a command a record of results that belongs to this test, and none of the settings of the run that called the test.
@@ -174,27 +187,12 @@ func TestANamedPartCountsIfItTestedTheCommit(t *testing.T) {
 	s.runs(t, runner+"all", "suite product exit 0")
 }
 
-func TestTheFullSuiteCountsOnlyPassesOnItsOwnCommit(t *testing.T) {
-	s := slowSandbox(t)
-	s.add(t, "../product.sh", "false")
-	s.runs(t, runner+"all", "program suite product exit 1")
-	s.runs(t, runner+"all", "product exit 1")
-	earlier := s.head(t)
-	s.commit(t)
-	outputHas(t, s.runs(t, runner+"report", "exit 1"), `program +1 +`+earlier+` .*passed, on another commit`)
-	out := s.runs(t, "rm ../product.sh; "+runner+"all", "product program suite exit 0")
-	outputHas(t, out, `program +1 +`+s.head(t)+` .*passed\n`)
-	s.runs(t, "git clone -q . ../clone; cd ../clone; "+runner+"all", "exit 0")
-	outputHas(t, s.runs(t, "git checkout -q HEAD^; "+runner+"all", "product exit 0"), "product .*passed, after a failure")
-	s.runs(t, machine+"CONCLAVE_LONG=1 scripts/test.sh all", "program suite product exit 0")
-}
-
-func TestTheFullSuiteNeedsASourceThatStaysTheSame(t *testing.T) {
+func TestTheGateNeedsASourceThatStaysTheSame(t *testing.T) {
 	s := slowSandbox(t)
 	s.add(t, "../suite.sh", "rm ../suite.sh; touch lib/new.go")
-	outputHas(t, s.runs(t, runner+"all", "program suite exit 2"), "lib/new.go")
+	outputHas(t, s.runs(t, runner+"all", "suite exit 2"), "lib/new.go")
 	outputHas(t, s.runs(t, runner+"all", "exit 2"), "not committed")
-	s.runs(t, "rm lib/new.go; "+runner+"all", "suite product exit 0")
+	s.runs(t, "rm lib/new.go; "+runner+"all", "suite program product exit 0")
 	s.runs(t, "echo >>go.mod; "+runner+"report", "exit 1")
 	s.commit(t)
 	s.add(t, "../program.sh", "git checkout -q HEAD^")
@@ -212,54 +210,13 @@ func TestABrokenPackageHidesNoOther(t *testing.T) {
 	}
 }
 
-func TestPropertiesGetANewSeedAndKeepOneThatFailed(t *testing.T) {
-	s := slowSandbox(t)
-	s.add(t, "scripts/test/parts.sh", "row[suite.seeded]=yes\n")
-	s.add(t, "../suite.sh", "echo $CONCLAVE_SEED >>../seeds; [ ! -e ../fails-$CONCLAVE_SEED ]")
-	for range 2 {
-		s.commit(t)
-		s.bash(t, runner+"all")
-	}
-	const counts = `grep -cx 1 ../seeds; sort -u ../seeds | wc -l`
-	if got := s.bash(t, counts); got != "2\n3\n" {
-		t.Errorf("two commits ran with these seeds:\n%s", s.bash(t, "cat ../seeds"))
-	}
-	s.runs(t, "touch ../fails-7; "+runner+"--seed 7 all", "suite exit 1")
-	s.commit(t)
-	outputHas(t, s.bash(t, "! "+runner+"all"), `test.sh --seed 7 suite\n`)
-	s.runs(t, "rm ../fails-7; "+runner+"all", "suite exit 0")
-	s.commit(t)
-	s.runs(t, runner+"all", "suite program suite product exit 0")
-}
-
 func TestAnInterruptedRunStopsItsProcessesAndContinues(t *testing.T) {
 	s := slowSandbox(t)
 	s.add(t, "../suite.sh", "rm ../suite.sh; flock ../held bash -c 'echo >../started; exec sleep 9999'")
-	s.runs(t, "mkfifo ../started; "+runner+"all & read <../started; kill $!; wait $!", "program suite exit 130")
+	s.runs(t, "mkfifo ../started; "+runner+"all & read <../started; kill $!; wait $!", "suite exit 130")
 	s.bash(t, "flock -w 60 ../held true")
 	outputHas(t, s.runs(t, runner+"report", "exit 1"), `suite .*stopped\nproduct .*not started`)
-	s.runs(t, runner+"all", "suite product exit 0")
-}
-
-func TestAReleaseNeedsEveryPartOnItsOwnCommit(t *testing.T) {
-	s := slowSandbox(t)
-	s.add(t, "cmd/internal/process/version/VERSION", "9.9\n")
-	s.commit(t)
-	const (
-		release  = "git tag -f v9.9.0; " + machine + "CONCLAVE_RELEASE_KEY=go.mod scripts/release.sh --target deb 2>&1 || true"
-		refused  = `(?s).*release: a release needs every part[^\n]*\n$`
-		accepted = "release: known vulnerabilities" // the first step after the checks
-	)
-	outputHas(t, s.bash(t, release), "not started"+refused)
-	s.add(t, "../suite.sh", "false")
-	s.runs(t, runner+"all", "program suite product exit 1")
-	outputHas(t, s.bash(t, release), "suite .*FAILED"+refused)
-	s.runs(t, "echo 'echo containers: NOT RUN' >../suite.sh; "+runner+"all", "suite exit 1")
-	outputHas(t, s.bash(t, release), "suite .*NOT-RUN"+refused)
-	s.bash(t, "rm ../suite.sh; "+runner+"all")
-	outputHas(t, s.bash(t, release), accepted)
-	s.commit(t)
-	outputHas(t, s.bash(t, release), "on another commit"+refused)
+	s.runs(t, runner+"all", "suite program product exit 0")
 }
 
 // Without the variable, internal/testgate would let a part skip the long tests.
@@ -272,7 +229,7 @@ func TestAPartTellsItsTestsItsName(t *testing.T) {
 
 func TestTheRunnerRefusesWrongArguments(t *testing.T) {
 	s := slowSandbox(t)
-	for _, wrong := range []string{"nothing", "--seed 0", "--seed x", "--seed", "all suite", "suite report"} {
+	for _, wrong := range []string{"nothing", "--seed 0", "--seed x", "--seed", "all suite", "suite report", "record suite", "--seed 7 all"} {
 		if got := s.bash(t, runner+wrong+" 2>/dev/null || echo $?"); got != "2\n" {
 			t.Errorf("test.sh %s: %q, and not exit code 2", wrong, got)
 		}

@@ -3,9 +3,10 @@
 #
 #   ./scripts/test.sh [--seed N] WORD…   runs the parts that the words choose, in that order:
 #       NAME                             that part
-#       quick, fuzz, interop             the quick run; every fuzz target; every product in interop/
-#   ./scripts/test.sh [--seed N] all     runs the full suite on this commit; interrupt it, and run it again to continue
-#   ./scripts/test.sh report             shows the full suite's results, and fails unless every part has passed on this commit
+#       quick, fuzz, interop, seeded     the quick run; every fuzz target; every product in interop/; every part that takes a seed
+#   ./scripts/test.sh all                runs all that the release gate still needs; interrupt it, and run it again to continue
+#   ./scripts/test.sh report             shows the results and the dependencies' patch releases, and fails unless the gate is passed
+#   ./scripts/test.sh record             writes this machine's results to the message of an empty commit, for other machines
 #   ./scripts/test.sh parts              describes every part
 #
 # The seed (default 1) decides the operations of the fault campaigns and the property tests. With CONCLAVE_LONG=1 the parts have their
@@ -13,7 +14,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 refuse() { echo "$*" >&2; exit 2; }
-for file in table parts products run full; do . scripts/test/$file.sh; done
+for file in table parts products run results gate; do . scripts/test/$file.sh; done
 
 seed=${CONCLAVE_SEED:-1}
 asked=()
@@ -22,7 +23,7 @@ while [ $# -gt 0 ]; do
     --seed) seed=${2:-}; [ $# -eq 1 ] || shift ;;
     --seed=*) seed=${1#*=} ;;
     --child) work=$2; perform "$3"; exit ;; # see run
-    -h | --help) sed -n '2,12s/^# \{0,1\}//p' scripts/test.sh; exit ;;
+    -h | --help) sed -n '2,13s/^# \{0,1\}//p' scripts/test.sh; exit ;;
     *) asked+=("$1") ;;
   esac
   shift
@@ -32,15 +33,17 @@ done
 case ${asked[*]:-} in
   all) run_all; trap 'show_failures; rm -rf "$work"' EXIT; report; exit ;;
   report) report; exit ;;
+  record) record; exit ;;
   parts) for name in "${every[@]}"; do printf '%-15s  %s\n' "$name" "${what[$name]}"; done; exit ;;
 esac
 
 parts=()
 for word in "${asked[@]:-quick}"; do
   case $word in
-    all | report | parts) refuse "$word cannot be combined with other words" ;;
+    all | report | record | parts) refuse "$word cannot be combined with other words" ;;
     quick) parts+=("${quick[@]}") ;;
     fuzz) parts+=($(having fuzz '?*')) ;;
+    seeded) parts+=($(having seeded yes)) ;;
     interop) parts+=(modules $(having package 'interop/*')) ;;
     *)
       [[ -n $word && -n ${what[$word]:-} ]] || refuse "there is no part $word; ./scripts/test.sh parts lists them"

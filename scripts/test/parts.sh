@@ -27,6 +27,14 @@ packages() {
   { printf '%s\n' "${slowest[@]}"; every_package; } | awk '!seen[$0]++ && (!/^\.\/cmd\/e2e/ || /(harness|releases|sites)$/)'
 }
 
+# The parts that guard the promises which .ci/run omits. A release needs both lists on its own files: see gate.sh.
+promises=(
+  api older upgrade-softhsm migrate                    # compatibility and migration
+  slow-fsm slow-hsm e2e-devices e2e-custody            # the state, devices and custody
+  e2e-history sequences leave wallets race race-cluster
+  generate modules release                             # the build
+)
+
 # The quick run.
 
 quick=(format generated core)

@@ -74,7 +74,7 @@ failed_tests() {
 show_failures() { [ ! -s "$work/failures" ] || { printf '\n== failed\n'; cat "$work/failures"; }; }
 
 # how_to_repeat SEED PART…
-how_to_repeat() { echo "To repeat what failed: ./scripts/test.sh --seed $*"; }
+how_to_repeat() { echo "To repeat what failed: ${CONCLAVE_LONG:+CONCLAVE_LONG=1 }./scripts/test.sh --seed $*"; }
 
 # run_parts PART… runs all of them, and fails if any of them failed.
 run_parts() {

@@ -10,7 +10,7 @@
 #   unpack        Debian packages of servers, which are only unpacked
 #   containers    those of its tests that need root and a Docker engine
 #
-# A part with property tests or fault campaigns has seeded=yes, so that the full suite also runs it with a new seed.
+# A part with property tests or fault campaigns has seeded=yes, so that the word seeded chooses it for a search with a new seed.
 # A part that cannot run on this machine prints "WHAT: NOT RUN" and succeeds. It has not passed.
 
 every=()
