@@ -130,7 +130,10 @@ with_long_forms() {
 unshortened() { gotest -p $(($(nproc) + 2)) -skip "$(exactly TestSoak "${campaigns[@]}")" $(with_long_forms | grep -E "^\./($1)"); }
 
 part slow "the tests of cmd, transport, vault, internal and scripts, without -short; the last release's examples" seeded=yes
-part_slow() { unshortened 'cmd|internal|scripts|transport|vault'; }
+part_slow() {
+  ./scripts/packages.sh install awscli:aws # for TestBackupsToS3
+  unshortened 'cmd|internal|scripts|transport|vault'
+}
 
 part slow-cluster "the tests of cluster, without -short" seeded=yes
 part_slow-cluster() { unshortened cluster; }
@@ -343,7 +346,10 @@ part_race-fsm() { raced_whole ./fsm/...; }
 part race-vault "all tests of vault and transport, with the race detector"
 part_race-vault() { raced_whole ./vault/... ./transport/...; }
 part race-cmd "all tests of the commands, with the race detector"
-part_race-cmd() { raced_whole $(packages | grep '^./cmd/' | grep -vxF $node); }
+part_race-cmd() {
+  ./scripts/packages.sh install awscli:aws # for TestBackupsToS3
+  raced_whole $(packages | grep '^./cmd/' | grep -vxF $node)
+}
 part race-node-a "the tests of the node whose names begin with A, with the race detector"
 part_race-node-a() { raced_whole -run '^TestA' $node; }
 part race-node-b "the tests of the node whose names begin with B to N, with the race detector"

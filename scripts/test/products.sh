@@ -37,8 +37,6 @@ part rsyslog "rsyslog receives every record, although it is killed; the guide to
 part rclone "rclone keeps an archive of the logs" package=cmd/e2e tests="TestArchive" install="rclone"
 part restic "restic stores scheduled backups, and lets old ones expire" \
   package=cmd/internal/node/autobackup tests="TestRestic" install="restic"
-part s3 "the AWS CLI stores scheduled backups in a simulated S3" \
-  package=cmd/internal/node/autobackup tests="TestBackupsToS3" install="awscli:/usr/bin/aws"
 part tpm2-pkcs11 "a node's keystore is sealed to a software TPM, and moved to libtpm2-pkcs11" \
   package=cmd/e2e tests="TestThePageOnSealedKeystores" install="$tpm2_pkcs11 opensc:pkcs11-tool" unpack="tpm2-abrmd"
 part wine "under Wine, a Windows custodian takes part in a ceremony, unseals and approves, and a Windows client uses keys" \
