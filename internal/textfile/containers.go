@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/smallstep/pkcs7"
-	"github.com/youmark/pkcs8"
 	"software.sslmate.com/src/go-pkcs12"
 
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
@@ -174,7 +173,7 @@ func SortIntoChain(given []*x509.Certificate) []*x509.Certificate {
 	return all
 }
 
-// recoverAsDamaged, when deferred, turns a panic into an error that says that the input is damaged. The libraries for PKCS #7 and PKCS #8
+// recoverAsDamaged, when deferred, turns a panic into an error that says that the input is damaged. The libraries for PKCS #7 and PKCS #12
 // can panic, because they index their input without checking its length.
 func recoverAsDamaged(what string, err *error) {
 	if recover() != nil {
@@ -245,29 +244,33 @@ func decodePKCS12(der []byte, password string) (_ []*pem.Block, err error) {
 	if trusted, notJava := pkcs12.DecodeTrustStore(der, password); notJava == nil && len(trusted) > 0 {
 		return certificateBlocks(trusted), nil
 	}
-	return nil, fmt.Errorf("the PKCS #12 file cannot be read (%.120s); it must have one private key with its certificates, or be a Java "+
-		"trust store. Convert any other with: %s", DERError(err), decryptPKCS12Command)
+	// The library demands a certificate, and a key that crypto/x509 knows. It has no sentinels for these errors, but it returns them only
+	// after it has verified the MAC.
+	says := func(words string) bool { return strings.Contains(err.Error(), words) }
+	if says("certificate missing") || says("PKCS#8") || says("unsupported elliptic curve") {
+		var alone []byte
+		if alone, err = keyInPKCS12(der, []byte(password)); err == nil {
+			return []*pem.Block{{Type: "PRIVATE KEY", Bytes: alone}}, nil
+		}
+	}
+	return nil, fmt.Errorf("the PKCS #12 file cannot be read (%.120s); it must have one private key, or be a Java trust store. "+
+		"Convert any other with: %s", DERError(err), decryptPKCS12Command)
 }
 
 const decryptKeyCommand = "openssl pkey -in FILE"
 
-func openPKCS8(der []byte, passphrase Passphrase) (_ []*pem.Block, err error) {
+func openPKCS8(der []byte, passphrase Passphrase) ([]*pem.Block, error) {
 	secret, err := passphrase.ask("the private key", decryptKeyCommand)
 	if err != nil {
 		return nil, err
 	}
 	defer clear(secret)
-	defer recoverAsDamaged("the encrypted private key", &err)
-	registerPBKDF2()
-	key, _, err := pkcs8.ParsePrivateKey(der, secret)
+	key, err := decryptPKCS8(der, secret)
 	switch {
 	case err == nil:
-		return keyBlock(key)
-	// The library has no sentinel error, so the message is matched. The library gives the same message for a wrong passphrase and
-	// for an unsupported key type.
-	case len(secret) == 0 || strings.Contains(err.Error(), "incorrect password"):
-		return nil, fmt.Errorf("%w, or the key is not RSA, Ed25519, X25519 or on a NIST curve; decrypt such a key with: %s",
-			ErrPassphrase, decryptKeyCommand)
+		return []*pem.Block{{Type: "PRIVATE KEY", Bytes: key}}, nil
+	case errors.Is(err, ErrPassphrase):
+		return nil, err
 	}
 	return nil, fmt.Errorf("the private key is damaged, or its encryption is not supported (%.120s); decrypt it with: %s", err,
 		decryptKeyCommand)

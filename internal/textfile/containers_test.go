@@ -76,6 +76,7 @@ func TestWhatOpenSSLPacks(t *testing.T) {
 		X="openssl pkcs8 -topk8 -in key -passout $P"
 		$X -out p8.pem; $X -outform der -out p8.der; $X -scrypt -out p8.scrypt; $X -v2 des3 -v2prf hmacWithSHA1 -out p8.des
 		$X -v1 PBE-SHA1-3DES -outform der -out p8.v1; $X -v2 aes128 -v2prf hmacWithSHA512 -out p8.sha512
+		$X -v2 camellia256 -out p8.camellia
 		openssl ec -in key -aes256 -passout $P -out rfc1423
 		cp key ssh; chmod 600 ssh; ssh-keygen -q -p -a 1 -N grün -f ssh
 		cat leaf.pem p8.pem >both`)
@@ -87,7 +88,7 @@ func TestWhatOpenSSLPacks(t *testing.T) {
 	if got := subjects(t, read("both")); got != "leaf " {
 		t.Errorf("beside an encrypted key: %s", got)
 	}
-	for _, name := range []string{"p12", "p12.old", "p8.pem", "p8.der", "p8.scrypt", "p8.des", "p8.sha512", "rfc1423", "ssh"} {
+	for _, name := range []string{"p12", "p12.old", "p8.pem", "p8.der", "p8.scrypt", "p8.des", "p8.sha512", "p8.v1", "rfc1423", "ssh"} {
 		plain, err := textfile.Unpack(read(name), saying("grün"))
 		if err == nil {
 			_, err = textfile.KeyPair(read("leaf.pem"), plain)
@@ -102,12 +103,41 @@ func TestWhatOpenSSLPacks(t *testing.T) {
 			t.Errorf("%s without a passphrase: %v", name, err)
 		}
 	}
-	if _, err := textfile.Unpack(read("p8.v1"), saying("grün")); err == nil || !strings.Contains(err.Error(), "only PBES2") {
-		t.Errorf("PBES1: %v", err)
+	if _, err := textfile.Unpack(read("p8.camellia"), saying("grün")); err == nil || !strings.Contains(err.Error(), "openssl pkey") {
+		t.Errorf("an unsupported cipher: %v", err)
 	}
 	for _, name := range []string{"p7.der", "p12", "p8.der"} {
 		if _, err := textfile.Unpack(read(name)[:100], saying("grün")); err == nil || errors.Is(err, textfile.ErrPassphrase) {
 			t.Errorf("%s, cut off: %v", name, err)
+		}
+	}
+}
+
+// The libraries refuse a PKCS #12 file without a certificate, and any container of a key that crypto/x509 does not know.
+func TestEveryContainerYieldsItsKeyUnchanged(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	for _, algorithm := range []string{"RSA-PSS", "EC -pkeyopt ec_paramgen_curve:secp256k1", "EC -pkeyopt ec_paramgen_curve:P-256"} {
+		read := made(t, "openssl", `P=pass:grün; openssl genpkey -out key -algorithm `+algorithm+`
+			openssl req -x509 -key key -subj /CN=own -out own.pem; openssl pkcs8 -topk8 -nocrypt -in key -outform der -out want
+			openssl pkcs8 -topk8 -in key -passout $P -out p8
+			X='openssl pkcs12 -export -inkey key'; OLD='-keypbe PBE-SHA1-3DES -macalg sha1'
+			$X -in own.pem -passout $P -out p12; $X -nocerts -passout $P -out bare; $X -nocerts -passout $P $OLD -out bare.old
+			$X -nocerts -passout pass: -out open; $X -nocerts -passout pass: $OLD -out open.old; $X -nocerts -passout $P -keypbe NONE -out plain`)
+		for _, name := range []string{"p8", "p12", "bare", "bare.old", "open", "open.old", "plain"} {
+			plain, err := textfile.Unpack(read(name), saying("grün"))
+			if blocks, _ := textfile.PEM(plain); err != nil || len(blocks) == 0 || !bytes.Equal(blocks[0].Bytes, read("want")) {
+				t.Errorf("%s in %s: %v", algorithm, name, err)
+			}
+			if _, err := textfile.Unpack(read(name), saying("blau")); errors.Is(err, textfile.ErrPassphrase) == strings.HasPrefix(name, "open") {
+				t.Errorf("%s in %s, with another passphrase: %v", algorithm, name, err)
+			}
+		}
+		damaged := read("plain")
+		damaged[len(damaged)/2] ^= 1
+		if _, err := textfile.Unpack(damaged, saying("grün")); err == nil {
+			t.Errorf("%s: a file with a wrong MAC was read", algorithm)
 		}
 	}
 }

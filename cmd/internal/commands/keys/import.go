@@ -104,7 +104,7 @@ func keyImport(e *cli.Env) *cobra.Command {
 		}
 		switch {
 		case public != "":
-			req.PublicKey, err = cli.ReadPublicKey(e, public, "the holder's")
+			req.PublicKey, err = cli.ReadHoldersKey(e, public)
 		case plain != "":
 			err = wrapHere(e, cmd, c, req, plain, form, &unlocker)
 		default:

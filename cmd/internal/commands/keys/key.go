@@ -128,7 +128,7 @@ func keyRotate(e *cli.Env) *cobra.Command {
 		}
 		req := &vaultpb.RotateKeyRequest{Name: name, RequestId: e.Flags.RequestID, ActivateAt: at, Suspended: suspended}
 		if public != "" {
-			if req.PublicKey, err = cli.ReadPublicKey(e, public, "the holder's"); err != nil {
+			if req.PublicKey, err = cli.ReadHoldersKey(e, public); err != nil {
 				return err
 			}
 		}

@@ -57,10 +57,11 @@ func readMaterial(e *cli.Env, path string, unlocker *cli.Unlocker) ([]byte, erro
 				"xxd -r -p FILE, piped into this command",
 				len(file), 4*len(file))
 		}
-		return asPKCS8(file), nil
+		return cli.WithoutPSSRestriction(e, asPKCS8(file)), nil
 	}
 	defer clear(block.Bytes)
-	return pkcs8Of(block)
+	der, err := pkcs8Of(block)
+	return cli.WithoutPSSRestriction(e, der), err
 }
 
 // privateBlock finds the private key among the PEM blocks of a file: parameters (openssl ecparam -genkey) and certificates (openssl pkcs12 -nodes) may stand
