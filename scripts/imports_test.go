@@ -76,6 +76,7 @@ func isProtocol(pkg string) bool {
 // formats are the packages of vault that a protocol may use, because it only parses, verifies and looks up tables with them.
 var formats = []string{
 	"vault/custody/ceremony", "vault/certs/certname", "vault/keyinfo/keyops", "vault/identity/oidc", "vault/identity/pki", "vault/audit/proof",
+	"vault/certs/certpath",
 }
 
 // brokenRule returns the rule that forbids pkg to import to; empty if none does.

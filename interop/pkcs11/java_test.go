@@ -9,6 +9,29 @@ import (
 	"github.com/conclave-vault/conclave/interop/rig"
 )
 
+// TestAJarVerifiesUnderBothRoots gives the token a chain as public CAs deliver it, with two roots that have cross-signed each other.
+func TestAJarVerifiesUnderBothRoots(t *testing.T) {
+	c := rig.Start(t, "--nodes", "1")
+	c.Run(t, `mkdir certs; conclave key create app --algorithm rsa-2048; conclave key public app >app.pem
+		N='-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes'
+		for r in old new; do openssl req -x509 $N -days 900 -subj /CN=$r -keyout $r.key -out $r.pem; done
+		openssl req -x509 -key new.key -subj /CN=new -CA old.pem -CAkey old.key -days 800 -out forward.pem
+		openssl req -x509 -key old.key -subj /CN=old -CA new.pem -CAkey new.key -days 800 -out back.pem
+		openssl req -x509 $N -days 700 -subj /CN=issuing -keyout ca.key -CA new.pem -CAkey new.key -out ca.pem
+		openssl x509 -new -days 600 -subj /CN=app -force_pubkey app.pem -CA ca.pem -CAkey ca.key -outform der -out certs/app.cer
+		cat ca.pem new.pem forward.pem back.pem old.pem >chain.pem
+		openssl crl2pkcs7 -nocrl -certfile chain.pem -outform der -out certs/CHAIN.P7B`)
+	startToken(t, c, "--offer app --certificates certs")
+	c.Run(t, "jar cf app.jar app.pem; "+jarsigner+" app.jar app@1")
+	for _, root := range []string{"old", "new"} {
+		said := c.Run(t, fmt.Sprintf(`keytool -importcert -noprompt -file %[1]s.pem -keystore %[1]s.p12 -storepass secret
+			jarsigner -verify -keystore %[1]s.p12 -storepass secret app.jar`, root))
+		if !strings.Contains(said, "jar verified") || strings.Contains(said, "chain is invalid") {
+			t.Errorf("under the %s root: %s", root, said)
+		}
+	}
+}
+
 // TestJavaServesTLS13ThroughRestarts has OpenSSL verify the handshakes of two JVMs. One prefers the token to its own providers, so it
 // also hashes there. They and an ssh-agent outlast a token that is stopped and one that is killed.
 func TestJavaServesTLS13ThroughRestarts(t *testing.T) {

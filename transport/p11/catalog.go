@@ -41,7 +41,8 @@ type origin struct {
 // reading is what the token has at one moment.
 type reading struct {
 	objects  []*object
-	troubles []error // what was asked for and is left out
+	troubles []error  // what was asked for and is left out
+	skipped  []string // files in the folder of certificates that are not named like one
 }
 
 // objects reads the catalog for a search. It logs each trouble when it begins.
@@ -53,6 +54,9 @@ func (c *catalog) objects(ctx context.Context) ([]*object, error) {
 	var now []string
 	for _, trouble := range found.troubles {
 		now = append(now, trouble.Error())
+	}
+	for _, path := range found.skipped {
+		now = append(now, fmt.Sprintf("%s: only files that end in %s are read", path, strings.Join(certificateExtensions, ", ")))
 	}
 	c.mu.Lock()
 	told := c.troubles
@@ -105,8 +109,8 @@ func (c *catalog) read(ctx context.Context) (reading, error) {
 			c.cfg.Logger.Warn("taken off the token: the version is out of use, or the credential may no longer see the key", "key", v.label)
 		}
 	}
-	certificates, unread := readCertificates(c.cfg.Certificates)
-	return reading{append(objects, certificateObjects(versions, certificates, time.Now())...), append(troubles, unread...)}, nil
+	certificates, skipped, unread := readCertificates(c.cfg.Certificates)
+	return reading{append(objects, certificateObjects(versions, certificates, time.Now())...), append(troubles, unread...), skipped}, nil
 }
 
 // offered returns the versions of a key that are on the token, the oldest first: a program that takes the first key keeps it through a rotation.

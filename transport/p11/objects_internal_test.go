@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/smallstep/pkcs7"
 	"google.golang.org/grpc"
 
 	"github.com/conclave-vault/conclave/internal/textfile"
@@ -203,4 +204,56 @@ func FuzzCertificatesNeverPanic(f *testing.F) {
 			certificateObjects([]*version{{info: all[0].RawSubjectPublicKeyInfo}}, all, time.Now())
 		}
 	})
+}
+
+func TestCertificateFilesAsCAsNameThem(t *testing.T) {
+	key := vaulttest.NewKey(t)
+	c := issue(t, "root", key.Public(), nil, key, -1, 1)
+	bundle, err := pkcs7.DegenerateCertificate(c.Raw)
+	must(t, err)
+	for name, content := range map[string][]byte{"a.cer": c.Raw, "A.CRT": c.Raw, "a.der": c.Raw, "a.p7b": bundle, "a.p7c": bundle} {
+		dir := t.TempDir()
+		must(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
+		w := start(t, func(c *Config) { c.Certificates = dir })
+		w.create("k", "ecdsa-p256", "")
+		write(t, dir, "k.pem", issue(t, "k", w.public("k", 1), c, key, -1, 1))
+		write(t, dir, "k.pem.old", c)
+		if got := w.open().labels(ckoCertificate); got != "k@1 CN=root" {
+			t.Errorf("with %s the token has %s", name, got)
+		}
+		w.says("k.pem.old")
+	}
+}
+
+func TestTheChainPrefersACrossSignedIssuerAndHasNoLoop(t *testing.T) {
+	oldKey, newKey, key := vaulttest.NewKey(t), vaulttest.NewKey(t), vaulttest.NewKey(t)
+	oldRoot, newRoot := issue(t, "old", oldKey.Public(), nil, oldKey, -9, 9), issue(t, "new", newKey.Public(), nil, newKey, -9, 99)
+	cross := func(root, by *x509.Certificate, byKey crypto.Signer, days int) *x509.Certificate {
+		draft := *root
+		draft.NotAfter = time.Now().AddDate(0, 0, days)
+		der, err := x509.CreateCertificate(rand.Reader, &draft, by, root.PublicKey, byKey)
+		must(t, err)
+		c, err := x509.ParseCertificate(der)
+		must(t, err)
+		return c
+	}
+	forward, back, expired := cross(newRoot, oldRoot, oldKey, 5), cross(oldRoot, newRoot, newKey, 5), cross(newRoot, oldRoot, oldKey, -1)
+	leaf, other := issue(t, "k", key.Public(), newRoot, newKey, -1, 1), issue(t, "j", vaulttest.NewKey(t).Public(), oldRoot, oldKey, -1, 1)
+	for want, folder := range map[string][]*x509.Certificate{
+		"k<new new<old old<old":       {leaf, newRoot, forward, oldRoot},
+		"k<new new<new":               {leaf, expired, newRoot, oldRoot},
+		"k<new j<old new<old old<old": {leaf, other, back, forward, newRoot, oldRoot},
+		"k<new j<old new<old":         {leaf, other, back, forward},
+	} {
+		var got []string
+		versions := []*version{{info: leaf.RawSubjectPublicKeyInfo}, {info: other.RawSubjectPublicKeyInfo}}
+		for _, o := range certificateObjects(versions, folder, time.Now()) {
+			c, err := x509.ParseCertificate(o.attributes[ckaValue])
+			must(t, err)
+			got = append(got, c.Subject.CommonName+"<"+c.Issuer.CommonName)
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
 }

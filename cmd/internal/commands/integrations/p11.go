@@ -84,7 +84,8 @@ each refusal. See conclave help pkcs11.`,
 	c.Flags().StringVar(&group, "group", "", "also allow this group to open the socket")
 	listflag.LinesVar(c.Flags(), &cfg.Keys, "offer",
 		"`name` of a key to offer; repeatable (if omitted, all RSA and ECDSA signing keys that you may see)")
-	c.Flags().StringVar(&cfg.Certificates, "certificates", "", "`directory` with the keys' certificates and their chains, as *.pem or *.crt")
+	c.Flags().StringVar(&cfg.Certificates, "certificates", "",
+		"`directory` with the keys' certificates and their chains, in files such as *.pem, *.crt, *.cer or *.p7b")
 	c.Flags().DurationVar(&cfg.ApprovalWait, "wait-for-approval", 0,
 		"how long to wait when a signature needs approval; if omitted, signing fails immediately")
 	c.Flags().BoolVar(&cfg.DryRun, "dry-run", false, "log the digest instead of signing it, for use with conclave request approve --digest")
