@@ -2,12 +2,23 @@ package tang_test
 
 import (
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/conclave-vault/conclave/interop/rig"
 )
+
+// impostor returns a URL that answers every request with the advertisement of another machine's keys.
+func impostor(t *testing.T, c *rig.Cluster) string {
+	advertisement := c.Run(t, `curl -fsS "$(conclave tang show laptop --field url)/adv"`)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, advertisement) }))
+	t.Cleanup(server.Close)
+	return server.URL + "/tang/db1"
+}
 
 // TestClevis follows the guide on a cluster with PKCS #11 nodes, with a LUKS2 header in a file.
 func TestClevis(t *testing.T) {
@@ -40,9 +51,23 @@ func TestClevis(t *testing.T) {
 	}
 	c.Run(t, "printf offline >passphrase; truncate -s 32M disk.img")
 	c.Run(t, "cryptsetup luksFormat -q --type luks2 --pbkdf pbkdf2 --pbkdf-force-iterations 1000 disk.img passphrase")
-	page.Next("luks bind")
-	page.Next("key suspend")
 	const unlock = "clevis luks pass -d disk.img -s 1 | cryptsetup open --test-passphrase disk.img"
+	bind, edit := page.Take(""), page.Take("")
+	c.Run(t, "cp db1.json real.json")
+	for _, commands := range []string{bind, edit} {
+		c.Run(t, fmt.Sprintf(`jq '.url = "%[1]s" | .urls = ["%[1]s"]' real.json >db1.json; sha256sum disk.img >sum`, impostor(t, c)))
+		if said, _ := c.Try("set +e\n" + commands + "\necho; sha256sum -c sum"); !strings.Contains(said, "disk.img: OK") {
+			t.Fatalf("the disk was bound to keys with another thumbprint by:\n%s\n%s", commands, said)
+		}
+		if c.Run(t, "cp real.json db1.json"); commands == bind {
+			c.Run(t, `jq '.urls = [.url]' real.json >db1.json`) // as if the other nodes joined later
+		}
+		c.Run(t, commands)
+	}
+	if urls := c.Run(t, "clevis luks list -d disk.img"); strings.Count(urls, "/tang/db1") != len(c.Nodes) {
+		t.Errorf("the disk lacks a node after the update: %s", urls)
+	}
+	page.Next("key suspend")
 	c.Run(t, unlock)
 
 	c.Run(t, "conclave tang update db1 --from 10.7.0.0/24")

@@ -278,6 +278,7 @@ func nodeChange(e *cli.Env, o nodeOrder) *cobra.Command {
 			if err := r.check(cmd.Context(), e, c); err != nil {
 				return err
 			}
+			r.warnOfBoundDisks(cmd.Context(), e, c)
 			change = func() (*vaultpb.ChangeNodeReply, error) { return r.send(cmd.Context(), c) }
 		}
 		if o.ask != "" {
