@@ -38,6 +38,16 @@ var Contents = []Section{
 	{"Design", "design", []string{"architecture", "security-model", "trusted-core", "performance"}},
 }
 
+// Phrases maps sections, by their names for "conclave help", to what readers search for when they need them. A search that has all words
+// of a phrase lists its section first. The words of an emergency are often too common to rank well, or are not the manual's own.
+var Phrases = map[string][]string{
+	"quorum-lost":                     {"lost two nodes", "lost 2 nodes", "lost majority", "lost most nodes"},
+	"upgrade/roll-back":               {"downgrade", "rollback", "roll back upgrade"},
+	"backup/schedule-backups":         {"RPO", "recovery point"},
+	"compromise":                      {"stolen laptop", "lost laptop"},
+	"credentials/add-a-second-laptop": {"second laptop", "new laptop", "another laptop", "second computer"},
+}
+
 // Aliases maps other words that "conclave help" accepts to their pages. They are terms that readers look for.
 var Aliases = map[string]string{
 	"windows":      "install",

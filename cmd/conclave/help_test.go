@@ -43,9 +43,11 @@ func TestHelpSearchesTheManual(t *testing.T) {
 	}
 	for words, first := range map[string]string{
 		"tokens revoke": "token revoke", "key delete": "key destroy", "first cluster": "first-cluster",
+		"lost two of three nodes": "quorum-lost", "downgrade": "upgrade/roll-back", "rollback": "upgrade/roll-back",
+		"RPO": "backup/schedule-backups", "stolen laptop": "compromise",
 	} {
 		got := ask(t, nil, "help "+words)
-		if hit, _, _ := strings.Cut(got.stdout, "\n\n"); got.code != 2 || !strings.HasSuffix(hit, "conclave help "+first) {
+		if hit, _, _ := strings.Cut(got.stdout+"\n", "\n\n"); got.code != 2 || !strings.HasSuffix(hit, "conclave help "+first) {
 			t.Errorf("conclave help %s does not begin with %s: %+v", words, first, got)
 		}
 	}

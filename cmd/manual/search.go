@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/conclave-vault/conclave/docs"
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
 )
 
@@ -34,6 +35,7 @@ type candidate struct {
 	counts        map[string]int // of the wanted terms, in the heading and the text
 	length        int            // in terms
 	background    bool
+	byPhrase      bool // see docs.Phrases
 	score         float64
 }
 
@@ -46,6 +48,13 @@ func Search(query string, limit int) []Match {
 	}
 	found := rank(pages(), wanted)
 	return found[:min(len(found), limit)]
+}
+
+// hasPhrase reports whether the wanted terms include all those of one of a section's phrases.
+func hasPhrase(wanted []string, section string) bool {
+	return slices.ContainsFunc(docs.Phrases[section], func(phrase string) bool {
+		return !slices.ContainsFunc(terms(phrase), func(term string) bool { return !slices.Contains(wanted, term) })
+	})
 }
 
 func rank(manual []Page, wanted []string) []Match {
@@ -63,7 +72,7 @@ func rank(manual []Page, wanted []string) []Match {
 		}
 	}
 	total := float64(len(all))
-	all = slices.DeleteFunc(all, func(c *candidate) bool { return len(c.counts) == 0 })
+	all = slices.DeleteFunc(all, func(c *candidate) bool { return len(c.counts) == 0 && !c.byPhrase })
 	for _, c := range all {
 		for _, term := range wanted {
 			rarity := math.Log((total + 1) / (float64(sectionsWith[term]) + 0.5))
@@ -72,6 +81,9 @@ func rank(manual []Page, wanted []string) []Match {
 		c.score *= math.Sqrt(float64(len(c.counts))) // several words of the query say more than one rare word
 		if c.background {
 			c.score *= backgroundWeight
+		}
+		if c.byPhrase {
+			c.score = math.Inf(1)
 		}
 	}
 	slices.SortStableFunc(all, func(a, b *candidate) int { return cmp.Compare(b.score, a.score) })
@@ -93,6 +105,7 @@ func (p Page) candidate(s section, wanted []string) *candidate {
 		counts:     map[string]int{},
 		background: strings.HasPrefix(p.Path, "reference/") || strings.HasPrefix(p.Path, "design/"),
 	}
+	c.byPhrase = hasPhrase(wanted, c.Name)
 	if s.depth > 1 {
 		c.Title += " > " + s.title
 	}

@@ -67,6 +67,22 @@ func TestCommonQuestionsFindTheirSections(t *testing.T) {
 	}
 }
 
+func TestTheWordsOfAnEmergencyFindTheirSectionFirst(t *testing.T) {
+	for want, queries := range map[string][]string{
+		"quorum-lost":                     {"lost two of three nodes", "we lost 2 of 3 nodes", "majority of nodes lost"},
+		"upgrade/roll-back":               {"downgrade", "rollback", "how do I downgrade?", "rolling back an upgrade"},
+		"backup/schedule-backups":         {"RPO", "what is the recovery point objective"},
+		"compromise":                   {"stolen laptop", "my laptop was stolen", "lost laptop"},
+		"credentials/add-a-second-laptop": {"second laptop", "new laptop"},
+	} {
+		for _, query := range queries {
+			if found := Search(query, 3); len(found) == 0 || found[0].Name != want {
+				t.Errorf("%s: %s is not the first of %v", query, want, found)
+			}
+		}
+	}
+}
+
 func TestEverySectionOpensByItsName(t *testing.T) {
 	topics := map[string]Page{}
 	for _, p := range Topics() {

@@ -31,9 +31,17 @@ func succeeds(t *testing.T, env variables, args ...string) string {
 func TestContextsPage(t *testing.T) {
 	admin, reader := environment(t, transporttest.Start(t)), variables{"HOME": t.TempDir()}
 	page := manualtest.Open(t, "credentials.md#contexts")
-	for page.Peek() != "" {
+	for strings.Contains(page.Peek(), "conclave") && !strings.Contains(page.Peek(), "client-cert issue") {
 		succeeds(t, reader, page.Args("", "10.0.0.1:7443", admin["CONCLAVE_ADDR"], "ca.crt", admin["CONCLAVE_CACERT"],
 			"ada.crt", admin["CONCLAVE_CERT"], "ada.key", admin["CONCLAVE_KEY"])...)
+	}
+	second, folder := variables{"HOME": t.TempDir()}, t.TempDir()
+	succeeds(t, admin, page.Args("", "second/", folder)...)
+	succeeds(t, second, page.Args("", "second/", folder)...)
+	for _, laptop := range []variables{admin, second} {
+		if who := succeeds(t, laptop, "whoami", "--field", "who"); who != "administrator/ada" {
+			t.Errorf("a laptop is %s", who)
+		}
 	}
 }
 
