@@ -17,6 +17,48 @@ func (s *stage) expect(code fsm.Code, c fsm.Command) {
 	}
 }
 
+func TestTheLimitOnRequestsSaysWhenItPasses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	s := cluster(t, true)
+	s.clock = s.clock.Add(fsm.RequestHorizon + time.Millisecond) // what the stage itself took is forgotten first
+	s.must(fsm.CreateKey{ID: fsm.KeyID(uuid("k")), Name: "k", Algorithm: "ed25519", Material: material(1)})
+	s.clock = s.clock.Add(time.Minute)
+	update := func() fsm.Result {
+		id := s.requestID()
+		change := fsm.UpdateKey{Name: "k", Description: new(string(id))}
+		r, _ := s.applyEntry(fsm.Entry{Command: change, Actor: fsm.ActorOf(clusterID, fsm.RoleUser, "app"), RequestID: id})
+		if r.Code == fsm.CodeOK {
+			_, _ = s.apply(fsm.CompleteBarrier{Restriction: r.Index})
+		}
+		return r
+	}
+	first := s.clock
+	for range fsm.MaxRequests {
+		if r := update(); r.Code != fsm.CodeOK || r.RetryAfter != 0 {
+			t.Fatalf("within the limit: %+v", r)
+		}
+	}
+	if r := update(); r.Code != fsm.CodeLimit || r.RetryAfter != 0 {
+		t.Errorf("below the level: %+v", r)
+	}
+	s.raiseTo(7)
+	s.clock = first.Add(4*time.Minute + 500*time.Millisecond)
+	r := update()
+	if r.Code != fsm.CodeLimit || r.RetryAfter != 6*60 { // an older request of someone else does not shorten it
+		t.Fatalf("beyond the limit: %+v", r)
+	}
+	s.clock = s.clock.Add(time.Duration(r.RetryAfter) * time.Second)
+	if r := update(); r.Code != fsm.CodeOK {
+		t.Errorf("after the wait: %+v", r)
+	}
+	s.m.FillRequestIDs()
+	if r := update(); r.Code != fsm.CodeLimit || r.RetryAfter == 0 {
+		t.Errorf("beyond the cluster's limit: %+v", r)
+	}
+}
+
 func TestLimitOfBarriers(t *testing.T) {
 	var crowd []record
 	for i := range fsm.MaxBarriers {

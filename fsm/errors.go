@@ -22,9 +22,10 @@ var (
 
 // refusal is the error by which a command's method says no; it becomes the Result.
 type refusal struct {
-	code    Code
-	message string
-	request string // see Result
+	code       Code
+	message    string
+	request    string // see Result
+	retryAfter uint32 // see Result
 }
 
 func (r *refusal) Error() string { return r.message }

@@ -183,6 +183,9 @@ const (
 	// records KeyVersion.TrustedUntil, and a revocation can consist of KRL entries. See issuerssh.go.
 	UnrecordedLevel = 7
 
+	// retryAfterLevel is the feature level from which a refusal by the limit on requests says when it passes: see Result.RetryAfter.
+	retryAfterLevel = 7
+
 	// stolenMasterLevel is the feature level from which the removal of a stolen node is recorded in Master.Stolen, and from
 	// which a node can be reported as stolen while it is being removed.
 	stolenMasterLevel = 7

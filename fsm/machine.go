@@ -148,7 +148,7 @@ func (m *Machine) Restore(r io.Reader) error {
 // refused turns a command's error into its result. Errors of validators are CodeInvalid.
 func refused(err error, index uint64) Result {
 	if r, ok := errors.AsType[*refusal](err); ok {
-		return Result{Code: r.code, Message: r.message, Index: index, Request: r.request}
+		return Result{Code: r.code, Message: r.message, Index: index, Request: r.request, RetryAfter: r.retryAfter}
 	}
 	return Result{Code: CodeInvalid, Message: err.Error(), Index: index}
 }

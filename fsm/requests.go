@@ -1,5 +1,10 @@
 package fsm
 
+import (
+	"errors"
+	"time"
+)
+
 // requestKey is a request id and the actor whose it is, in text: a UUIDv7 begins with its time, so the order of keys is the
 // order of ages, and the oldest is the first.
 type requestKey string
@@ -76,12 +81,21 @@ func (x *execution) admissibleRequest() error {
 		return invalid("request id %s is dated more than %s ahead of the cluster's time: "+
 			"check the clocks of the client and the nodes (conclave status)", id, RequestHorizon)
 	case x.state.requests.of(x.entry.Actor) >= quota:
-		return refuse(CodeLimit, "%d requests from one identity within %s is the limit: wait, or spread them over identities; "+
-			"suspending, revoking, draining and sealing still work", quota, RequestHorizon)
+		return x.withRetryAfter(x.entry.Actor, refuse(CodeLimit, "%d requests from one identity within %s is the limit: wait, or spread them "+
+			"over identities; suspending, revoking, draining and sealing still work", quota, RequestHorizon))
 	case x.approvesFundProtection():
 		return nil
 	}
-	return roomForRequest(x.state.requests.ordinary.Len())
+	return x.withRetryAfter("", roomForRequest(x.state.requests.ordinary.Len()))
+}
+
+// withRetryAfter adds to a refusal the time until the oldest request of an actor is forgotten, or that of anyone if who is empty.
+func (x *execution) withRetryAfter(who Actor, err error) error {
+	if r, refused := errors.AsType[*refusal](err); refused && x.state.FeatureLevel() >= retryAfterLevel {
+		wait := x.state.requests.ordinary.oldest(who).Add(RequestHorizon).Time().Sub(x.state.now.Time())
+		r.retryAfter = uint32(max(wait, 0)/time.Second) + 1
+	}
+	return err
 }
 
 // find what is remembered under an id.

@@ -16,6 +16,9 @@ type requestTable interface {
 	// popBefore removes the oldest request if the timestamp in its id is before the given time. It returns the actor who made the request,
 	// and reports whether it removed a request.
 	popBefore(Time) (Actor, bool)
+	// oldest returns the timestamp in the id of an actor's oldest request, or of anyone's if the actor is empty. It may return an earlier
+	// time if many requests of others are older.
+	oldest(Actor) Time
 	scan(func(request) bool)
 	Len() int
 	copy() requestTable
@@ -97,6 +100,22 @@ func (t packedRequests) popBefore(horizon Time) (Actor, bool) {
 	}
 	t.tree.Delete(p)
 	return p.actor.Value(), true
+}
+
+// maxSearched keeps the search for an actor's oldest request below a millisecond, because every replica repeats it for each refusal.
+const maxSearched = 20_000
+
+func (t packedRequests) oldest(who Actor) (at Time) {
+	var last *packedRequest
+	wanted, searched := unique.Make(who), 0
+	t.tree.Scan(func(p *packedRequest) bool {
+		last, searched = p, searched+1
+		return who != "" && p.actor != wanted && searched < maxSearched
+	})
+	if last != nil {
+		at, _ = uuidTime(last.id.String())
+	}
+	return at
 }
 
 func (t packedRequests) scan(yield func(request) bool) {

@@ -58,4 +58,7 @@ type Result struct {
 	// Request is the id of the ChangeRequest that waits, with CodeNeedsApproval.
 	Request string `cbor:"9,keyasint,omitempty"`
 	Serial  string `cbor:"10,keyasint,omitempty"` // of a certificate that was issued
+	// RetryAfter is set if the limit on recent requests refused the entry. It is the number of seconds until there is room for another.
+	// A refusal is never stored.
+	RetryAfter uint32 `cbor:"11,keyasint,omitempty" level:"7"`
 }

@@ -40,7 +40,7 @@ func New(cfg pipeline.Config, health *Health) *Server {
 		pipeline.Route{Prefix: rest.Prefix, Handler: rest.New(p.Client()), Refuse: rest.Refuse},
 		pipeline.Route{
 			Prefix: transit.Prefix, Handler: transit.New(p.Client(), ready, callers), Refuse: transit.Refuse,
-			Authorization: transit.Authorization, Probe: transit.Probe, Fragile: transit.Fragile,
+			Authorization: transit.Authorization, Probe: transit.Probe, Fragile: transit.Fragile, LargerBody: transit.LargerBody,
 		},
 		pipeline.Route{Prefix: ethereum.Prefix, Handler: ethereum.New(p.Client()), Refuse: ethereum.Refuse},
 		pipeline.Route{Prefix: publish.Prefix, Handler: publish.New(p.Client()), Refuse: rest.Refuse, Public: true},

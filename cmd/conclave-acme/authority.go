@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -153,11 +154,21 @@ func (r *remote) RevokeCertificate(asked *apiv1.RevokeCertificateRequest) (*apiv
 // problem logs why the cluster has refused. The client is a stranger, and hears only whether it is worth trying again.
 func (r *remote) problem(err error) error {
 	r.log.Warn("the cluster refuses", "err", err)
+	if kind.Metadata(err)[kind.MetaRetryAfter] != "" {
+		limited := acme.NewDetailedError(acme.ErrorRateLimitedType, "the CA is busy; try again later")
+		limited.Status, limited.Err = http.StatusTooManyRequests, passingLimit{err}
+		return limited
+	}
 	if k := kind.Of(err); k == kind.Denied || k == kind.InvalidArgument || k == kind.KeyState {
 		return acme.NewDetailedError(acme.ErrorUnauthorizedType, "the CA refused the request; see the log of conclave-acme for the reason")
 	}
 	return err
 }
+
+// passingLimit is a refusal of the cluster that says when to retry. It does not unwrap, so that its text stays in the log.
+type passingLimit struct{ refusal error }
+
+func (passingLimit) Error() string { return "the CA is busy" }
 
 // credentials are the server's own: the certificate that it shows to clients, whose key is only in memory, and its token.
 type credentials struct {

@@ -15,6 +15,8 @@ import (
 	apilog "github.com/smallstep/certificates/api/log"
 	"github.com/smallstep/certificates/errs"
 	"go.step.sm/crypto/jose"
+
+	"github.com/conclave-vault/conclave/transport/kind"
 )
 
 type payloadKey struct{}
@@ -39,9 +41,12 @@ func observe(log *slog.Logger, next http.Handler) http.Handler {
 		_ = json.Unmarshal(body, &jws) // the library refuses a malformed JWS
 		payload, _ := base64.RawURLEncoding.DecodeString(strings.TrimRight(jws.Payload, "="))
 		ctx := context.WithValue(r.Context(), payloadKey{}, payload)
-		ctx = apilog.WithErrorLogger(ctx, func(_ http.ResponseWriter, _ *http.Request, err error) {
+		ctx = apilog.WithErrorLogger(ctx, func(w http.ResponseWriter, _ *http.Request, err error) {
 			if problem, is := errors.AsType[*acme.Error](err); is {
 				explain(problem) // the library renders it next
+				if limit, passes := errors.AsType[passingLimit](problem.Err); passes {
+					kind.SetRetryAfter(w.Header(), limit.refusal) // RFC 8555 §6.6
+				}
 				if hasType(problem, acme.ErrorBadNonceType) {
 					return // this is routine after a restart, and clients try again
 				}

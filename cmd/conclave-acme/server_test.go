@@ -32,6 +32,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -60,9 +61,10 @@ type world struct {
 	stop     func()
 	log      bytes.Buffer
 
-	issued *vaultpb.IssueX509Request // the last one
-	txt    map[string][]string
-	answer func() (*http.Response, error)
+	issued  *vaultpb.IssueX509Request // the last one
+	refusal error                     // of the cluster
+	txt     map[string][]string
+	answer  func() (*http.Response, error)
 }
 
 func newWorld(t *testing.T) *world {
@@ -100,7 +102,7 @@ func (w *world) restart() {
 
 func (w *world) IssueX509(_ context.Context, r *vaultpb.IssueX509Request, _ ...grpc.CallOption) (*vaultpb.IssuedReply, error) {
 	w.issued = r
-	return &vaultpb.IssuedReply{Certificate: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: selfSigned()}))}, nil
+	return &vaultpb.IssuedReply{Certificate: string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: selfSigned()}))}, w.refusal
 }
 
 func (w *world) Get(string) (*http.Response, error) { return w.answer() }
@@ -290,6 +292,20 @@ func TestAWeakKeyIsTheClientsMistake(t *testing.T) {
 	_, _, err := c.CreateOrderCert(t.Context(), must(w.order(c, []string{host})).FinalizeURL, csr, true)
 	expect(t, err, "badCSR")
 	expect(t, err, "2048")
+}
+
+func TestALimitOfTheClusterSaysWhenToRetry(t *testing.T) {
+	w := newWorld(t)
+	c := must(w.register(nil))
+	order := must(w.order(c, []string{host}))
+	w.refusal = kind.New(kind.Limit, private, map[string]string{kind.MetaRetryAfter: "90"})
+	err := w.finalize(c, order, "")
+	if wait, limited := rfc.RateLimit(err); !limited || wait != 90*time.Second || strings.Contains(err.Error(), private) {
+		t.Errorf("a wait of %s: %v", wait, err)
+	}
+	expect(t, err, "429")
+	w.refusal = nil
+	expect(t, w.finalize(c, order, ""), "")
 }
 
 func TestDatesAreHonouredOrRefused(t *testing.T) {

@@ -72,7 +72,7 @@ func TestTheWordsOfAnEmergencyFindTheirSectionFirst(t *testing.T) {
 		"quorum-lost":                     {"lost two of three nodes", "we lost 2 of 3 nodes", "majority of nodes lost"},
 		"upgrade/roll-back":               {"downgrade", "rollback", "how do I downgrade?", "rolling back an upgrade"},
 		"backup/schedule-backups":         {"RPO", "what is the recovery point objective"},
-		"compromise":                   {"stolen laptop", "my laptop was stolen", "lost laptop"},
+		"compromise":                      {"stolen laptop", "my laptop was stolen", "lost laptop"},
 		"credentials/add-a-second-laptop": {"second laptop", "new laptop"},
 	} {
 		for _, query := range queries {

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/conclave-vault/conclave/internal/httpbody"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/ethereum"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -33,7 +34,7 @@ import (
 )
 
 const (
-	maxBody     = 4 << 20 // more than any node takes
+	maxBody     = 4 << 20 // more than a node takes, except where transit.LargerBody applies
 	readTimeout = 2 * time.Minute
 	stopTimeout = 3 * time.Second // for calls under way
 )
@@ -53,7 +54,7 @@ func handler(r relay, log *slog.Logger) http.Handler {
 	vault := transit.New(r, r.ready, &transit.CallerLog{Logger: log, Caller: caller})
 	signer := ethereum.New(r)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
+		r.Body = httpbody.Limit(r.Body, max(maxBody, transit.LargerBody(r)))
 		switch {
 		case strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"):
 			rpc.ServeHTTP(w, r)

@@ -37,9 +37,10 @@ const (
 	kmsInternal        = "KMSInternalException" // with status 500, which the SDKs retry; every other error has 400
 )
 
+// kmsNames does not call a spent usage limit LimitExceededException. The SDKs take that for throttling, and slow their calls to all keys.
 var kmsNames = map[kind.Kind]string{
 	kind.InvalidArgument: validationError, kind.NotVerified: invalidCiphertext, kind.NotFound: notFound,
-	kind.KeyState: kmsInvalidState, kind.Budget: "LimitExceededException", kind.Unsupported: unsupported, kind.Limit: throttling,
+	kind.KeyState: kmsInvalidState, kind.Budget: kmsInvalidState, kind.Unsupported: unsupported, kind.Limit: throttling,
 	kind.Unauthenticated: "UnrecognizedClientException", kind.Denied: accessDenied, kind.NeedsApproval: accessDenied,
 }
 
@@ -159,6 +160,7 @@ func (s *kms) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		body, _ := json.Marshal(map[string]string{"__type": e.name, "message": e.message}) // texts always encode
 		w.Header().Set("X-Amzn-Errortype", e.name)
+		kind.SetRetryAfter(w.Header(), err)
 		respond(r.Context(), w, status, KMSContentType, body)
 	}
 }

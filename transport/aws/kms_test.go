@@ -218,3 +218,14 @@ func TestKMSRefusesByName(t *testing.T) {
 		t.Errorf("the key was used: %v", uses)
 	}
 }
+
+// Amazon's SDKs take LimitExceededException for throttling, and would slow their calls to other keys.
+func TestASpentUsageLimitIsNoThrottling(t *testing.T) {
+	f := start(t)
+	f.key("k", "aes-256-gcm", "user")
+	must(f.admin.SetBudget(f.Context(), &vaultpb.SetBudgetRequest{Name: "k", Limit: &vaultpb.UseLimit{Operations: 1, Exact: true}}))
+	f.kms("Encrypt", hello, "")
+	if got := f.kms("Encrypt", hello, "KMSInvalidStateException").text("message"); !strings.Contains(got, "limit") {
+		t.Errorf("the message does not name the cause: %s", got)
+	}
+}

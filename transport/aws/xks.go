@@ -205,8 +205,8 @@ func (x *xks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// xksReply writes one answer: the handler's, or the refusal at xksCutoff if that comes first. The handler always calls write before it
-// returns, so the timer never writes afterwards.
+// xksReply writes one answer: the handler's, or the refusal at xksCutoff if that comes first. The handler always writes or refuses
+// before it returns, so the timer never writes afterwards.
 type xksReply struct {
 	w       http.ResponseWriter
 	request *http.Request
@@ -221,7 +221,10 @@ func (r *xksReply) write(ctx context.Context, status int, body []byte) {
 
 func (r *xksReply) refuse(err error) {
 	e := exceptionOf(err, xksNames, internalError)
-	r.write(r.request.Context(), xksStatus[e.name], xksError(e))
+	r.once.Do(func() {
+		kind.SetRetryAfter(r.w.Header(), err)
+		respond(r.request.Context(), r.w, xksStatus[e.name], xksContentType, xksError(e))
+	})
 }
 
 func (r *xksReply) giveUp() {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -21,6 +22,9 @@ const (
 	// found quickly, long enough that many waiting clients do not keep it from being elected.
 	firstPause = 50 * time.Millisecond
 	maxPause   = time.Second
+	// maxWriteLimitWait is the longest wait for the limit on writes, in seconds, through which a call keeps trying. The caller decides about
+	// a longer one, because each attempt adds an entry to the cluster's log, and the request id could expire meanwhile.
+	maxWriteLimitWait = 5
 	// slowCall is after what time the logger hears that a call has no answer: a person who sees nothing happen believes that the program hangs.
 	slowCall = 2 * time.Second
 	// discoverTime is the longest that an answer waits for the list of nodes, and discoverPause how long no other does after that: the list needs a leader, and some calls do not.
@@ -160,9 +164,14 @@ func another(e *endpoint, err error) bool {
 	return busy(err)
 }
 
-// busy reports whether a node refused because it has too much to do right now.
+// busy reports whether a node refused because it has too much to do right now, or because of a limit on writes that is about to pass.
 func busy(err error) bool {
-	return kind.Of(err) == kind.Limit && kind.Metadata(err)[kind.MetaRetryAfter] != ""
+	if kind.Of(err) != kind.Limit {
+		return false
+	}
+	meta := kind.Metadata(err)
+	seconds, unstated := strconv.Atoi(meta[kind.MetaRetryAfter])
+	return unstated == nil && (meta[kind.MetaCause] != kind.CauseWriteLimit || seconds <= maxWriteLimitWait)
 }
 
 // ended is ctx.Err, but goes by the clock as gRPC does: a call can end at its deadline before the context's timer has fired.

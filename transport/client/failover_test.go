@@ -105,6 +105,18 @@ func TestARefusalThatEveryNodeWouldRepeatIsNotRetried(t *testing.T) {
 	}
 }
 
+func TestOnlyAShortWaitForTheLimitOnWritesIsRetried(t *testing.T) {
+	home := found(t)
+	n1, n2 := serve(t, home, nil), serve(t, home, signs("n2"))
+	for seconds, retried := range map[string]bool{"5": true, "6": false} {
+		n1.become(says(nil, kind.New(kind.Limit, "wait", map[string]string{kind.MetaRetryAfter: seconds, kind.MetaCause: kind.CauseWriteLimit})))
+		_, err := connect(home, nil, n1.Addr, n2.Addr).Sign(t.Context(), &vaultpb.SignRequest{Name: "k"})
+		if (err == nil) != retried || !retried && kind.Metadata(err)[kind.MetaRetryAfter] != seconds {
+			t.Errorf("a wait of %s seconds: %v", seconds, err)
+		}
+	}
+}
+
 func TestASealedClusterAnswersAtOnce(t *testing.T) {
 	home := found(t)
 	sealed := says(nil, kind.New(kind.Sealed, "the node is sealed", map[string]string{kind.MetaTry: "conclave unseal"}))

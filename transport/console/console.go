@@ -311,9 +311,7 @@ func (v *visit) fail(err error) {
 }
 
 func (v *visit) explain(err error) {
-	if wait := kind.Metadata(err)[kind.MetaRetryAfter]; wait != "" {
-		v.w.Header().Set("Retry-After", wait)
-	}
+	kind.SetRetryAfter(v.w.Header(), err)
 	titles := map[kind.Kind]string{kind.NotFound: "Not found", kind.Denied: "Not for you", kind.Unavailable: "No answer", kind.Deadline: "No answer", kind.Limit: "Too busy"}
 	title, known := titles[kind.Of(err)]
 	if !known || kind.AwaitsRaise(err) {

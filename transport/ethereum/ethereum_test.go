@@ -323,3 +323,17 @@ func (k custodianKey) Public() crypto.PublicKey {
 func (k custodianKey) Sign(_ io.Reader, message []byte, _ crypto.SignerOpts) ([]byte, error) {
 	return k.Identity.Sign(message), nil
 }
+
+func TestALimitThatPassesSaysWhenToRetry(t *testing.T) {
+	sign := call("eth_sign", `"0xab"`, `"0x01"`)
+	r := &recorder{err: kind.New(kind.Limit, "wait", map[string]string{kind.MetaRetryAfter: "90"})}
+	byCall, byPipeline := httptest.NewRecorder(), httptest.NewRecorder()
+	ethereum.New(r).ServeHTTP(byCall, httptest.NewRequest("POST", "/rpc/ethereum", strings.NewReader(sign)))
+	ethereum.Refuse(byPipeline, r.err)
+	for _, w := range []*httptest.ResponseRecorder{byCall, byPipeline} {
+		expect(t, fmt.Sprint(w.Code, " after ", w.Header().Get("Retry-After"), w.Body), "429 after 90", "-32005")
+	}
+	expect(t, r.serve("POST", "/rpc/ethereum", "["+sign+"]"), "200 ", `"retry_after":"90"`) // other calls of a batch may have been signed
+	r.err = kind.New(kind.Limit, "full", nil)
+	expect(t, r.serve("POST", "/rpc/ethereum", sign), "200 ", "-32005")
+}

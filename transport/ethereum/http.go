@@ -74,13 +74,16 @@ func optionsOf(wallet, rawQuery string) (options, error) {
 	return o, nil
 }
 
-// status is 200 for a refused call too, since libraries read the error only then. The exceptions are what a proxy acts on: a missing
-// credential, and a node that cannot serve.
+// status is 200 for a refused call too, since libraries read the error only then. The exceptions are what a proxy or a library acts
+// on: a missing credential, a node that cannot serve, and a limit that passes by itself.
 func (a answers) status() int {
 	if len(a.all) == 0 {
 		return http.StatusNoContent
 	}
 	if failure := a.all[0].Error; !a.batch && failure != nil {
+		if failure.Data[kind.MetaRetryAfter] != "" {
+			return http.StatusTooManyRequests
+		}
 		if status := kind.Kind(failure.Data["kind"]).HTTP(); status == http.StatusUnauthorized || status == http.StatusServiceUnavailable {
 			return status
 		}
@@ -95,6 +98,10 @@ func reply(w http.ResponseWriter, status int, a answers) {
 		return
 	case http.StatusUnauthorized:
 		w.Header().Set("WWW-Authenticate", "Bearer")
+	case http.StatusTooManyRequests:
+		if seconds := a.all[0].Error.Data[kind.MetaRetryAfter]; seconds != "" {
+			w.Header().Set("Retry-After", seconds)
+		}
 	}
 	rest.Reply(w, status, a)
 }

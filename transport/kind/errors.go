@@ -29,6 +29,9 @@ const (
 	MetaRetryAfter = "retry_after"
 )
 
+// CauseWriteLimit is the MetaCause of a LIMIT on the number of recent writes. It holds for the whole cluster, so no other node does better.
+const CauseWriteLimit = "write-limit"
+
 // statusError is a gRPC status whose text is its message alone, so that wrapping it with %w reads well.
 type statusError struct{ st *status.Status }
 
@@ -86,6 +89,15 @@ func Metadata(err error) map[string]string {
 		}
 	}
 	return nil
+}
+
+// SetRetryAfter sets the HTTP header Retry-After if err is a limit that passes by itself, and reports whether it is.
+func SetRetryAfter(header map[string][]string, err error) bool {
+	seconds := Metadata(err)[MetaRetryAfter]
+	if seconds != "" {
+		header["Retry-After"] = []string{seconds}
+	}
+	return seconds != ""
 }
 
 // Received turns a status error as gRPC returns it into one whose text is its message alone, like those of New. Any other error

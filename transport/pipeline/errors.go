@@ -107,6 +107,10 @@ func (d *door) explain(err error) error {
 		if refused.Request != "" {
 			meta[kind.MetaRequest] = refused.Request
 		}
+		if refused.RetryAfter > 0 {
+			seconds := strconv.FormatUint(uint64(refused.RetryAfter), 10)
+			meta[kind.MetaRetryAfter], meta[kind.MetaCause], meta[kind.MetaTry] = seconds, kind.CauseWriteLimit, "again in "+seconds+" s"
+		}
 		if k := kindOf(refused.Code); k.Known() {
 			return kind.New(k, err.Error(), meta)
 		}

@@ -157,7 +157,7 @@ func TestFieldsAreCounted(t *testing.T) {
 			t.Errorf("%d labels: %v, %v", labels, got, err)
 		}
 		r := httptest.NewRequest("POST", "/", strings.NewReader(`{"labels":[`+strings.Repeat("{},", 2*labels)+`{}]}`))
-		if got := readBody(httptest.NewRecorder(), r); got != want {
+		if got := readBody(r, maxBody); fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Errorf("%d labels as JSON: %v", 2*labels, got)
 		}
 	}

@@ -25,6 +25,8 @@ type Route struct {
 	// Fragile recognises requests whose client survives a lost connection, but not a status that asks it to try again. They get no
 	// answer instead of 429 or 5xx. It may be nil.
 	Fragile func(*http.Request) bool
+	// LargerBody returns the most bytes of a request's body if that is more than usual, and otherwise 0. It may be nil.
+	LargerBody func(*http.Request) int
 	// Linkable lets pages of other origins link here.
 	Linkable bool
 	// Public lets pages of other origins fetch from here. Paths reach the handler as they were sent, since OCSP puts base64 in them.
@@ -96,14 +98,15 @@ func (s *Pipeline) serveHTTP(route Route, w http.ResponseWriter, r *http.Request
 		request.Authorization = route.Authorization(r)
 	}
 	err := s.Run(r.Context(), request, func(ctx context.Context) error {
-		if size := bodyMemory(r); size > 4*smallReply {
+		limit := route.bodyLimit(r)
+		if size := bodyMemory(r, limit); size > 4*smallReply {
 			free, err := s.memory.hold(visitorOf(ctx), size)
 			if err != nil {
 				return err
 			}
 			defer free()
 		}
-		if err := readBody(w, r); err != nil {
+		if err := readBody(r, limit); err != nil {
 			return err
 		}
 		r := r.WithContext(ctx)

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/conclave-vault/conclave/internal/httpbody"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -63,23 +64,32 @@ func fieldsLeft(wire []byte, of protoreflect.MessageDescriptor, budget int) int 
 	return budget
 }
 
-// readBody reads a request's JSON within both limits, and leaves it for the handler. Commas in texts are counted too, so there is room for those.
-func readBody(w http.ResponseWriter, r *http.Request) error {
-	read := newBody(int(max(0, min(r.ContentLength, maxBody))) + bytes.MinRead)
-	if _, err := read.ReadFrom(http.MaxBytesReader(w, r.Body, maxBody)); err != nil {
+// bodyLimit returns the most bytes that a request's body may have.
+func (route Route) bodyLimit(r *http.Request) int {
+	if small := r.ContentLength >= 0 && r.ContentLength <= 2*maxFields; small || route.LargerBody == nil {
+		return maxBody
+	}
+	return max(maxBody, route.LargerBody(r))
+}
+
+// readBody reads a request's JSON of at most limit bytes, and leaves it for the handler. The limit on fields grows with that on bytes.
+// Commas in texts are counted too, so there is room for those.
+func readBody(r *http.Request, limit int) error {
+	read := newBody(int(max(0, min(r.ContentLength, int64(limit)))) + bytes.MinRead)
+	if _, err := read.ReadFrom(httpbody.Limit(r.Body, limit)); err != nil {
 		return kind.New(kind.InvalidArgument, err.Error(), nil)
 	}
-	if bytes.Count(read.Bytes(), []byte(",")) > 2*maxFields {
-		return errTooManyFields
+	if fields := limit / maxBody * maxFields; bytes.Count(read.Bytes(), []byte(",")) > 2*fields {
+		return tooManyFields(fields)
 	}
 	r.Body = read
 	return nil
 }
 
 // bodyMemory is what an HTTP request takes while it is answered: its text, what that decodes to, and an answer of the same size.
-func bodyMemory(r *http.Request) int {
+func bodyMemory(r *http.Request, limit int) int {
 	if r.ContentLength < 0 { // it does not say
-		return maxBody
+		return limit
 	}
-	return 4 * int(min(r.ContentLength, maxBody))
+	return 4 * int(min(r.ContentLength, int64(limit)))
 }

@@ -47,9 +47,7 @@ func Refuse(w http.ResponseWriter, err error) {
 	body := map[string]string{}
 	maps.Copy(body, kind.Metadata(err))
 	body["error"], body["kind"] = kind.Received(err).Error(), string(kind.Of(err))
-	if seconds := body[kind.MetaRetryAfter]; seconds != "" {
-		w.Header().Set("Retry-After", seconds)
-	}
+	kind.SetRetryAfter(w.Header(), err)
 	if kind.Of(err) == kind.Unauthenticated {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}

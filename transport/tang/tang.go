@@ -94,6 +94,7 @@ func (s server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return nil
 	})
 	if err != nil {
+		kind.SetRetryAfter(w.Header(), err)
 		http.Error(w, kind.Received(err).Error(), statusOf(kind.Of(err)))
 	}
 }

@@ -3,6 +3,8 @@ package transit
 import (
 	"context"
 	"net/http"
+	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -16,7 +18,20 @@ const (
 	maxBatch = 2000
 	// partBytes bounds the JSON of the items in one Batch call. The agent sends it over gRPC, whose requests are smaller than ours.
 	partBytes = 1 << 20
+	// maxResultsBody bounds a request that brings back the results of a batch. The largest batch, which is an agent's, has 4 MiB. Each of its
+	// items grows by up to 700 bytes as an RSA ciphertext or signature, and some JSON encoders add a tenth by escaping base64.
+	maxResultsBody = 8 << 20
 )
+
+// LargerBody returns the limit on the body of a request that decrypts, rewraps or verifies, and 0 for any other request.
+func LargerBody(r *http.Request) int {
+	path, isVaults := strings.CutPrefix(r.URL.Path, Prefix)
+	_, routes := (&request{door: new(door)}).find(path)
+	if isVaults && routes != nil && slices.Contains([]string{"key.decrypt", "key.rewrap", "key.verify"}, routes[0].action) {
+		return maxResultsBody
+	}
+	return 0
+}
 
 // items are those of the batch, or else the request itself.
 func (r *request) items() []*params {

@@ -242,7 +242,8 @@ func (r authority) generate(ctx context.Context, asked keyType) (crypto.Signer, 
 		return nil, chosen, err
 	case t.GetKeyType() != "":
 		chosen = keyTypeNamed(t.GetKeyType())
-		if r.text("key_type") != "" && asked.family != chosen.family || asked.bits != 0 && asked.bits != chosen.bits {
+		askedForBits := asked.bits != 0 && r.number("key_bits") != 0
+		if r.text("key_type") != "" && asked.family != chosen.family || askedForBits && asked.bits != chosen.bits {
 			r.warn("key_type and key_bits were ignored, because template %s has the key type %s", t.GetName(), t.GetKeyType())
 		}
 	}
@@ -272,8 +273,9 @@ func (r authority) generator(k keyType) func(context.Context) (crypto.Signer, er
 	return nil
 }
 
-// maxWaitForRSA is how long a request waits for its turn.
-const maxWaitForRSA = 5 * time.Second
+// maxWaitForRSA is how long a request waits for its turn. A key of 4096 bits can take several seconds, and so can the rest after it.
+// hvac gives up after 30 seconds.
+const maxWaitForRSA = 20 * time.Second
 
 // rsaMaker has room for whoever's turn it is.
 type rsaMaker chan struct{}

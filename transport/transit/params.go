@@ -56,23 +56,23 @@ func readParams(r *http.Request, room *scratch) (*params, error) {
 		return newParams(values), nil
 	}
 	text, err := bodyOf(r)
-	if err == nil && isForm(r, text) {
+	if err != nil {
+		return nil, invalid("%v", err)
+	}
+	if isForm(r, text) {
 		return readForm(text)
 	}
 	// The values share the body, which does not change before scratch.release. scripts/trustedcore_test.go has the cost of a copy.
-	if values, ok := readPlain(unsafe.String(unsafe.SliceData(text), len(text)), room); ok && err == nil {
+	if values, ok := readPlain(unsafe.String(unsafe.SliceData(text), len(text)), room); ok {
 		return newParams(values), nil
 	}
 	body := json.NewDecoder(bytes.NewReader(text))
 	body.UseNumber()
-	if err == nil {
-		err = body.Decode(&values)
-	}
-	if err == nil {
+	if err = body.Decode(&values); err == nil {
 		_, err = body.Token()
 	}
 	if !errors.Is(err, io.EOF) {
-		return nil, invalid("failed to parse JSON input: the body must be one object of at most 2.6 MiB")
+		return nil, invalid("failed to parse JSON input: the body must be one object")
 	}
 	return newParams(values), nil
 }

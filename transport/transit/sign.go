@@ -69,7 +69,7 @@ func (r *request) signing(algorithm string) signing {
 	case r.text("signature_context") != "":
 		r.refuse("signature_context is not supported")
 	case !isRSA && s.curve == curve{}:
-		s.hash, s.prehashed = 0, false // as Vault has it: the input is the message, whatever the request says
+		s.hash, s.prehashed = 0, false // as in OpenBao, the input is the message even with prehashed=true; Vault refuses that for Ed25519
 	case strongHashes[name] == "":
 		r.refuse("this hash is not supported for signatures: hash_algorithm must be sha2-256, sha2-384 or sha2-512")
 	case !isRSA:

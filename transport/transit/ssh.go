@@ -108,6 +108,9 @@ func (r sshEngine) issue(ctx context.Context) (any, error) {
 	if asked.family == "ed25519" { // Vault ignores key_bits here
 		asked.bits = 0
 	}
+	if asked == (keyType{family: "rsa"}) { // the default of Vault's SSH engine, whose PKI engine takes 2048
+		asked.bits = 4096
+	}
 	authority(r).generator(asked) // a bad request is refused before any call
 	o, err := r.order(ctx)
 	if err != nil {

@@ -398,9 +398,7 @@ func Refuse(w http.ResponseWriter, err error) {
 	case kind.NotFound, kind.AlreadyExists, kind.KeyState, kind.Conflict, kind.Unsupported, kind.Budget:
 		code = http.StatusBadRequest
 	}
-	if seconds := kind.Metadata(err)[kind.MetaRetryAfter]; seconds != "" {
-		w.Header().Set("Retry-After", seconds)
-	} else if code == http.StatusTooManyRequests { // this limit does not pass
+	if passes := kind.SetRetryAfter(w.Header(), err); !passes && code == http.StatusTooManyRequests {
 		code = http.StatusBadRequest
 	}
 	fail(w, code, textOf(err))

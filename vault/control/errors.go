@@ -52,6 +52,8 @@ type Refused struct {
 	Message string   `cbor:"message"`
 	Request string   `cbor:"request,omitempty"` // that waits for approval
 	Routine bool     `cbor:"-"`                 // see fsm.Assessment
+	// RetryAfter is the number of seconds after which the limit on writes passes. It is 0 for any other refusal.
+	RetryAfter uint32 `cbor:"retry_after,omitempty"`
 }
 
 func (r *Refused) Error() string { return r.Message }
@@ -64,7 +66,7 @@ func Refusal(r fsm.Result) error {
 	if r.Code == fsm.CodeOK {
 		return nil
 	}
-	return &Refused{Code: r.Code, Message: r.Message, Request: r.Request}
+	return &Refused{Code: r.Code, Message: r.Message, Request: r.Request, RetryAfter: r.RetryAfter}
 }
 
 // fault is an error on its way between two nodes: a name from the table below, or a refusal, or a pending barrier.
