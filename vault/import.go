@@ -40,6 +40,8 @@ type importKeyQuery struct {
 	// InDevice lets a PKCS #11 device make the import key. With AnyForm, the device chooses the form.
 	InDevice bool `cbor:"in_device,omitempty"`
 	AnyForm  bool `cbor:"any_form,omitempty"`
+
+	ShortLived bool `cbor:"short_lived,omitempty"` // see shortImportKeyLife
 }
 
 // CreateImportKey makes a one-time import key, for a key that is to be called name: in this node's HSM, or, if that cannot or has no place, in that of the first
@@ -60,6 +62,10 @@ func (ks *Keys) CreateImportKey(ctx context.Context, c policy.Principal, name fs
 			return k, nil
 		}
 	}
+	return ks.importKeySoftFirst(ctx, q)
+}
+
+func (ks *Keys) importKeySoftFirst(ctx context.Context, q importKeyQuery) (ImportKey, error) {
 	k, err := ks.importKeyAnywhere(ctx, q)
 	if errors.Is(err, hsm.ErrUnsupported) { // of at least one node, as every device answers
 		q.InDevice = true
@@ -73,9 +79,29 @@ func (ks *Keys) CreateImportKey(ctx context.Context, c policy.Principal, name fs
 func (ks *Keys) CreateAnyImportKey(
 	ctx context.Context, c policy.Principal, name fsm.KeyName, alg hsm.Algorithm, form hsm.Form,
 ) (ImportKey, error) {
-	return ks.importKeyAnywhere(ctx, importKeyQuery{
+	return ks.importKeyAnywhere(ctx, anyImportKeyQuery(c, name, alg, form))
+}
+
+func anyImportKeyQuery(c policy.Principal, name fsm.KeyName, alg hsm.Algorithm, form hsm.Form) importKeyQuery {
+	return importKeyQuery{
 		Caller: c, Name: name, Algorithm: alg, Form: cmp.Or(form, hsm.FormRSA), InDevice: true, AnyForm: form == "" || form == hsm.FormECDH,
-	})
+	}
+}
+
+// CreateShortLivedImportKey makes an import key that expires after a minute, like CreateAnyImportKey if anyForm is set, and otherwise like
+// CreateImportKey.
+func (ks *Keys) CreateShortLivedImportKey(
+	ctx context.Context, c policy.Principal, name fsm.KeyName, alg hsm.Algorithm, form hsm.Form, anyForm bool,
+) (ImportKey, error) {
+	if alg == "" { // an import that names no import key takes the open one that expires last
+		return ImportKey{}, fmt.Errorf("%w: a short-lived import key needs an algorithm", control.ErrInvalid)
+	}
+	q := anyImportKeyQuery(c, name, alg, form)
+	if q.ShortLived = true; anyForm {
+		return ks.importKeyAnywhere(ctx, q)
+	}
+	q.InDevice, q.AnyForm = false, form == ""
+	return ks.importKeySoftFirst(ctx, q)
 }
 
 // importKeyAnywhere asks one node after another, until one makes the import key or gives a refusal that every node would give.
@@ -158,6 +184,7 @@ func (ks *Keys) importKeyHere(ctx context.Context, q importKeyQuery) (ImportKey,
 		return ImportKey{}, &control.Refused{Code: fsm.CodeExists, Message: fmt.Sprintf("key %s exists or existed: names are never reused", q.Name)}
 	}
 	if s := ks.plane.State(); ks.imports.checkRoom(q.Caller.ID) != nil { // a thief who is shut out keeps no places
+		ks.forgetImportKeys() // otherwise only a change of the state removes the expired ones
 		ks.imports.drop(func(h *heldImport) bool { return !h.used && policy.Identify(s, h.owner) != nil })
 	}
 	if err := ks.imports.checkRoom(q.Caller.ID); err != nil {
@@ -167,13 +194,17 @@ func (ks *Keys) importKeyHere(ctx context.Context, q importKeyQuery) (ImportKey,
 	if err != nil {
 		return ImportKey{}, fmt.Errorf("making an import key: %w", err)
 	}
+	life := importKeyLife
+	if q.ShortLived {
+		life = shortImportKeyLife
+	}
 	h := &heldImport{
 		ImportKey: ImportKey{
 			ID: string(ks.plane.Node) + "/" + uuid.NewString(), Node: ks.plane.Node, Name: q.Name, Algorithm: q.Algorithm, Form: key.Form(),
 			PublicKey: key.PublicKey(),
-			ExpiresAt: ks.plane.Now().Add(importKeyLife).UTC(), Index: ks.plane.Applied(), InDevice: ks.token.Info().Opaque,
+			ExpiresAt: ks.plane.Now().Add(life).UTC(), Index: ks.plane.Applied(), InDevice: ks.token.Info().Opaque,
 		},
-		owner: q.Caller, key: key, deadline: time.Now().Add(importKeyLife),
+		owner: q.Caller, key: key, deadline: time.Now().Add(life),
 	}
 	if err = ctx.Err(); err == nil { // else nobody waits for it, and it would have a place for an hour
 		err = ks.imports.put(h)

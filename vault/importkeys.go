@@ -18,6 +18,9 @@ const (
 	// importKeyLife is how long an import key stays valid. An hour is enough to carry its public key to the machine that has the key
 	// material, and to carry the wrapped material to the officer who imports it.
 	importKeyLife = time.Hour
+	// shortImportKeyLife is for a program that uses its import keys at once. If it is killed, its next run waits no longer than this for
+	// the slots of the unused ones.
+	shortImportKeyLife = time.Minute
 	// maxImportKeys limits the unused import keys in one token, because each takes memory in the token and seconds of CPU time to generate.
 	maxImportKeys = 16
 	// spareImportKeys is how many unused import keys are allowed beyond maxImportKeys. Only an identity that has no unused import key on

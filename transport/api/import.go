@@ -22,11 +22,15 @@ func (s keysServer) CreateImportKey(ctx context.Context, r *vaultpb.CreateImport
 		if err != nil {
 			return nil, err
 		}
-		create := s.vault.Keys.CreateImportKey
-		if r.GetAnyForm() {
-			create = s.vault.Keys.CreateAnyImportKey
+		var k vault.ImportKey
+		switch name, alg := fsm.KeyName(r.GetName()), hsm.Algorithm(r.GetAlgorithm()); {
+		case r.GetShortLived():
+			k, err = s.vault.Keys.CreateShortLivedImportKey(ctx, c, name, alg, form, r.GetAnyForm())
+		case r.GetAnyForm():
+			k, err = s.vault.Keys.CreateAnyImportKey(ctx, c, name, alg, form)
+		default:
+			k, err = s.vault.Keys.CreateImportKey(ctx, c, name, alg, form)
 		}
-		k, err := create(ctx, c, fsm.KeyName(r.GetName()), hsm.Algorithm(r.GetAlgorithm()), form)
 		if err != nil {
 			return nil, err
 		}
