@@ -12,6 +12,13 @@ import (
 // refuses that, but Terraform files set the option, and agents of 1.0.0-rc.1 need it. The state machine stores it like any unknown option.
 const StrictOption = "strict_encryption_context"
 
+// Vault's minimum versions are stored as states of versions. These texts tell them from other changes, for every program that sets them.
+const (
+	MinDecryptionReason = "min_decryption_version"             // of a suspension
+	MinEncryptionReason = "min_encryption_version: superseded" // of a deactivation
+	FirstVersionLabel   = "transit-min-encryption-version-1"   // the label for a min_encryption_version of 1, which deactivates nothing
+)
+
 // Prefix begins every ciphertext in Vault's text form.
 const Prefix = "vault:v"
 

@@ -102,7 +102,7 @@ func TestKeysMoveOver(t *testing.T) {
 	c.Run(t, regexp.MustCompile(`(?m)^v\(\).*$`).FindString(c.Run(t, "cat "+rig.Root()+"/docs/guides/vault-api.md")))
 	keys, message := map[string]theirs{"orders": newTheirs(t, keysutil.KeyType_AES256_GCM96)}, []byte("from before the move")
 	save(t, c.Shell, "old.ciphertext", must(keys["orders"].Encrypt(1, nil, nil, b64(message)))(t))
-	page := c.Page(t, "move-from-vault.md")
+	page := c.Page(t, "protocols.md")
 	ask := page.Take("")
 	for i, step := range []string{"/import -d", "/import_version"} {
 		save(t, c.Shell, "wrapped", keys["orders"].export(t, i+1, c.Run(t, ask+"cat wrapping.pem")))

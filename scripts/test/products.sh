@@ -111,6 +111,8 @@ part vault-clients "the client libraries of Vault and OpenBao, and the requests 
   install="jq"
 part vault-derived "Vault's key library and Conclave read each other's derived and convergent ciphertexts" \
   package=interop/vault tests="TestDerivedKeysMoveOver TestDerivationNeedsSoftTokens"
+part vault-move "a transit mount moves in, also with kills, and back into an empty server: OpenBao if bao is on the PATH" \
+  package=interop/move install="jq" seeded=yes
 part hvac "Debian's hvac logs in by AppRole, enables mounts, uses transit keys and runs the README's example" \
   package=interop/vault tests="TestHvac TestTheReadmesApplication" install="jq $hvac"
 part ansible "Ansible's community.hashi_vault logs in, lists keys, encrypts and issues a certificate" \

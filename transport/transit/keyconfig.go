@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/internal/vaulttext"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -16,7 +17,7 @@ import (
 
 // superseded is the documented keyword with which min_encryption_version deactivates versions. Release 0.4 wrote only its last word,
 // and recognises it by that word. A label would not do, because the caller need not have the right to update the key.
-const superseded = "min_encryption_version: superseded"
+const superseded = vaulttext.MinEncryptionReason
 
 // minEncryption is what min_encryption_version reads as. A value of 1 deactivates nothing, so a label keeps it.
 func minEncryption(k *vaultpb.Key) uint32 {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/internal/vaulttext"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -25,7 +26,7 @@ type catalog struct{ *request }
 const (
 	derivedLabel      = "transit-derived"
 	deletionLabel     = "transit-deletion-allowed"
-	firstVersionLabel = "transit-min-encryption-version-1"
+	firstVersionLabel = vaulttext.FirstVersionLabel
 	// byMountLabel marks a key that is exportable only by its mount's option, until a write of its configuration confirms or ends that.
 	byMountLabel = "transit-exportable-by-mount"
 )
@@ -34,7 +35,7 @@ const (
 const DerivedLabel = derivedLabel
 
 // retired is the reason for which min_decryption_version suspends versions. It resumes no others.
-const retired = "min_decryption_version"
+const retired = vaulttext.MinDecryptionReason
 
 // Vault's types, where they are not the names of algorithms. Those of Conclave count as types, too.
 var (

@@ -22,7 +22,7 @@ import (
 func keyCommand(e *cli.Env) *cobra.Command {
 	c := &cobra.Command{Use: "key", Short: "Create, inspect, rotate, restrict and destroy keys"}
 	c.AddCommand(keyCreate(e), keyGet(e), keyList(e), keyHistory(e), keyRotate(e), keyPublic(e), keyUpdate(e), keySetClass(e), keySetPrimary(e), keyBudget(e), keyRelease(e))
-	c.AddCommand(keyImport(e), importKeyCommand(e), wrapForImport(e), keyExport(e), keyDependants(e), keySignOff(e))
+	c.AddCommand(keyImport(e), importKeyCommand(e), wrapForImport(e), keyExport(e), keyDependants(e), keySignOff(e), keyAllowRotation(e))
 	c.AddCommand(keyChanges(e)...)
 	return c
 }
