@@ -137,22 +137,29 @@ func (k *transitKey) encode(server string) ([]byte, error) {
 			p.Keys[v.Version] = entry
 		}
 	}
-	// Lowering min_decryption_version brings back the archive's empty places too. Every other type then fails, but OpenBao would compute
-	// MACs with an empty key, which anyone can repeat.
-	for n := first.Version; hasHMACType && n < p.Latest; n++ {
-		if place := &backup.Archive.Keys[n-p.MinAvailable]; place.Key == nil {
-			place.Key = newHMACKey()
-		}
+	if hasHMACType || !k.IsSymmetric() {
+		fillGaps(backup.Archive.Keys[first.Version-p.MinAvailable:])
 	}
 	text, err := json.Marshal(backup)
 	return base64.StdEncoding.AppendEncode(nil, text), err
+}
+
+// fillGaps repeats the next version in each empty place of an archive, because a change of min_decryption_version can bring such a place
+// into use. An empty AES key only fails, but OpenBao computes MACs with an empty HMAC key, and panics at an empty key pair.
+func fillGaps(archive []transitVersion) {
+	for i := len(archive) - 2; i >= 0; i-- {
+		if archive[i].HMACKey == nil {
+			archive[i] = archive[i+1]
+		}
+	}
 }
 
 func (k *transitKey) encodeVersion(v *extractedVersion, hasHMACType bool) (transitVersion, error) {
 	created := time.UnixMilli(v.stored.CreatedAt).UTC()
 	entry := transitVersion{Created: created, CreatedUnix: created.Unix(), HMACKey: k.movedHMAC[v.Version]}
 	if entry.HMACKey == nil {
-		entry.HMACKey = newHMACKey()
+		entry.HMACKey = make([]byte, transitHMACSize)
+		_, _ = rand.Read(entry.HMACKey) // it never fails
 	}
 	switch {
 	case hasHMACType:
@@ -167,12 +174,6 @@ func (k *transitKey) encodeVersion(v *extractedVersion, hasHMACType bool) (trans
 		}
 	}
 	return entry, nil
-}
-
-func newHMACKey() []byte {
-	key := make([]byte, transitHMACSize)
-	_, _ = rand.Read(key) // it never fails
-	return key
 }
 
 // setKeyPair takes PKCS #8, or a SubjectPublicKeyInfo if there is only a public key.

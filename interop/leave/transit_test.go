@@ -53,11 +53,12 @@ var shopKeys = []shopKey{
 	{"trimmed", "encrypt", object{}, "aes256-gcm96 2 2 2"},
 	{"gap", "encrypt", object{}, "aes256-gcm96 0 1 0"},
 	{"stolen", "hmac", object{"type": "hmac", "key_size": 32}, "hmac 0 1 0"},
+	{"leaked", "sign", object{"type": "rsa-2048"}, "rsa-2048 0 1 0"},
 	{"paused", "encrypt", object{}, "aes256-gcm96 0 1 0"},
 }
 
 // gone has the versions that a restored key must refuse.
-var gone = map[string]int{"retired": 1, "trimmed": 1, "gap": 2, "stolen": 2}
+var gone = map[string]int{"retired": 1, "trimmed": 1, "gap": 2, "stolen": 2, "leaked": 2}
 
 // useVersion has a server use the key's latest version, and returns how that can be checked.
 func (k shopKey) useVersion(s transitServer, version int) exchange {
@@ -194,7 +195,7 @@ func stopVersions(m machine, c *rig.Cluster, conclave transitServer) {
 			conclave key deactivate shop/${version%:*} --version ${version#*:} --reason old --yes
 			conclave key destroy shop/${version%:*} --version ${version#*:} --reason old --override-in-use
 		done
-		conclave key compromise shop/stolen --version 2 --reason leaked --yes
+		for key in stolen leaked; do conclave key compromise shop/$key --version 2 --reason leaked --yes; done
 		conclave key deactivate shop/paused --version 2 --reason old --yes
 		conclave key suspend shop/paused --reason drill`)
 	c.Idle(m.t, 8*24*time.Hour)
@@ -216,6 +217,7 @@ func stopVersions(m machine, c *rig.Cluster, conclave transitServer) {
 func checkLeftOut(m machine) {
 	got := m.Run(m.t, `jq -r '.[] | select(.left_out) | "\(.name) \(.version): \(.left_out | split(";")[0])"' vault/keys.json`)
 	const want = `shop/kem 1: the transit format has no key with the algorithm ml-kem-768
+shop/leaked 2: it is compromised
 shop/locked 1: it is under a lockdown
 shop/stolen 2: it is compromised
 shop/twin 1: its latest version, 1, is compromised under another name
@@ -269,8 +271,10 @@ func (h history) checkRestored(s transitServer, hasHMACType bool) {
 		s.wantAnswer(k.useVersion(s, 4))
 		h.checkVersions(s, k.name, gone[k.name])
 	}
-	// A version comes back from the archive if it was only stopped. The place of a destroyed or omitted one stays empty.
-	for name, minimums := range map[string][]int{"retired": {1}, "trimmed": {2}, "gap": {3, 2, 1}, "stolen": {3, 2, 1}, "rsa": {3, 1}} {
+	// A version comes back from the archive if it was only stopped, but never if it was destroyed or left out.
+	for name, minimums := range map[string][]int{
+		"retired": {1}, "trimmed": {2}, "gap": {3, 2, 1}, "stolen": {3, 2, 1}, "rsa": {3, 1}, "leaked": {2},
+	} {
 		for _, minimum := range minimums {
 			s.call("shop/keys/"+name+"/config", object{"min_decryption_version": minimum})
 		}
@@ -278,6 +282,9 @@ func (h history) checkRestored(s transitServer, hasHMACType bool) {
 	for name, refused := range map[string]int{"retired": 0, "trimmed": 1, "gap": 2, "rsa": 0} {
 		h.checkVersions(s, name, refused)
 	}
+	leaked := h.byVersion["leaked"][1]
+	leaked.want = false
+	s.wantAnswer(leaked)
 	s.wantAnswer(h.byVersion["stolen"][0])
 	stolen, emptyKey := h.byVersion["stolen"][1], hmac.New(sha256.New, nil)
 	emptyKey.Write(fromBase64(hello))
