@@ -289,6 +289,37 @@ func TestTheTrustedCorePageCitesWhatExists(t *testing.T) {
 	citesWhatExists(t, readFile(t, trustedCorePage))
 }
 
+// The rule of destruction is only as good as the code that causes its transitions and supplies its evidence.
+func TestTheFirstScopeHasEveryFileThatDecidesAFate(t *testing.T) {
+	_, section, _ := strings.Cut(readFile(t, trustedCorePage), "### 4. Destruction\n")
+	section, _, _ = strings.Cut(section, "\n### ")
+	cited := codeSpans(section)
+
+	// The pattern takes only names of several words, because other types have a method "keep" too.
+	var transitions []string
+	for _, m := range regexp.MustCompile(`(?m)^func \(.*?\) ([a-z]+[A-Z]\w*)\(`).FindAllStringSubmatch(readFile(t, "../fsm/fate.go"), -1) {
+		transitions = append(transitions, m[1])
+	}
+	decides := regexp.MustCompile(`\.(` + strings.Join(transitions, "|") + `)\(|\bfsm\.UsedVersion\b|\b(IfFinished|UnlessKept):`)
+	found := 0
+	for _, pattern := range []string{"../fsm/*.go", "../vault/*.go", "../vault/*/*.go", "../vault/*/*/*.go", "../transport/*/*.go"} {
+		files, _ := filepath.Glob(pattern) // the pattern is valid
+		for _, file := range files {
+			if strings.HasSuffix(file, "_test.go") || !decides.MatchString(readFile(t, file)) {
+				continue
+			}
+			found++
+			name := strings.TrimPrefix(filepath.ToSlash(file), "../")
+			if !slices.Contains(cited, name) && !slices.Contains(cited, path.Dir(name)) {
+				t.Errorf("%s decides or reports a version's fate: name it under \"Destruction\" in %s", name, trustedCorePage)
+			}
+		}
+	}
+	if len(transitions) == 0 || found == 0 {
+		t.Fatalf("found %d transitions, and %d files that use them", len(transitions), found)
+	}
+}
+
 // citesWhatExists looks for each test in the package of the path that was cited last before it.
 func citesWhatExists(t *testing.T, page string) {
 	t.Helper()
