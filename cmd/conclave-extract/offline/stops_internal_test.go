@@ -56,3 +56,10 @@ func TestARecipientPeriodStopsOnlyDecryption(t *testing.T) {
 		}
 	}
 }
+
+func TestAMovedKeyIsRead(t *testing.T) {
+	k := reread[Key](fsm.Key{Move: &fsm.Move{Source: "source", Complete: true}, NoRotation: true})
+	if k.Move.Source != "source" || !k.NoRotation {
+		t.Errorf("got %+v", k)
+	}
+}
