@@ -216,7 +216,8 @@ func (e *engine) export(ctx context.Context, route, to, name, version string) (f
 
 func use(p *keysutil.Policy, operation string, in fields) (fields, error) {
 	version, context, input := cmp.Or(in.number("key_version"), p.LatestVersion), in.bytes("context"), in.bytes("input")
-	hash := keysutil.HashTypeMap[cmp.Or(in.text("hash_algorithm"), in.text("algorithm"), "sha2-256")]
+	parameter := cmp.Or(map[string]string{"hmac": "algorithm"}[operation], "hash_algorithm") // as in OpenBao
+	hash := keysutil.HashTypeMap[cmp.Or(in.text(parameter), "sha2-256")]
 	mac := func(version int) (string, error) {
 		secret, err := p.HMACKey(version)
 		h := hmac.New(keysutil.HashFuncMap[hash], secret)

@@ -278,6 +278,18 @@ func checkProofs(t *testing.T, s sides) {
 		vault.ServeHTTP(w, r)
 	})
 	wantResult(t, s.move(t, "faults", "--only old")["old"], "failed", "Vault does not accept its ciphertext")
+
+	s.vault.create(t, "faults/mac", 1, fields{"type": "hmac", "key_size": 48, "exportable": true})
+	s.vault.intercept(t, func(w http.ResponseWriter, r *http.Request, vault http.Handler) {
+		if strings.Contains(r.URL.Path, "/verify/") {
+			_, _ = fmt.Fprint(w, `{"data": {"valid": false}}`)
+		} else {
+			vault.ServeHTTP(w, r)
+		}
+	})
+	wantResult(t, s.move(t, "faults", "--only mac --hmac-hash sha2-384")["mac"], "failed", "not proved yet", "rejects its own hmac")
+	s.vault.intercept(t, nil)
+	wantResult(t, s.move(t, "faults", "--only mac")["mac"], "moved")
 }
 
 func checkMixUps(t *testing.T, s sides) {

@@ -69,7 +69,7 @@ func (a application) batch(t *testing.T, to api, operation, name string, version
 	t.Helper()
 	body := fields{}
 	if a.hash != "" {
-		body[map[string]string{"sign": "hash_algorithm", "hmac": "algorithm"}[a.operation]] = a.hash
+		body["hash_algorithm"], body["algorithm"] = a.hash, a.hash
 	}
 	if version != 0 {
 		body["key_version"] = version

@@ -68,12 +68,29 @@ func (r run) exchange(ctx context.Context, k *vaultKey, t *Target, version uint3
 	if len(tried.GetAnswer()) == 0 && tried.GetAccepted() { // the node's HSM reads Vault's ciphertexts, but cannot write them
 		witness = string(vaulttext.Format(version, try.GetAnswer()))
 	} else if accepted, err := r.source.accepts(ctx, k, alg, witness); err != nil || !accepted {
+		if err == nil {
+			err = r.source.checkOwnAnswer(ctx, k, alg)
+		}
 		return "", "Vault does not accept its " + answerName, err
 	}
 	if alg.Asymmetric() {
 		witness = fingerprint(k.publicKeys[version])
 	}
 	return witness, "", nil
+}
+
+// checkOwnAnswer fails unless Vault accepts an answer of its own. A failed proof is permanent, so it must not rest on a server that
+// rejects everything, as one does that reads a parameter differently.
+func (s *Source) checkOwnAnswer(ctx context.Context, k *vaultKey, alg hsm.Algorithm) error {
+	answer, err := s.answer(ctx, k, alg, k.Latest)
+	if err != nil {
+		return err
+	}
+	accepted, err := s.accepts(ctx, k, alg, string(vaulttext.Format(k.Latest, answer)))
+	if err == nil && !accepted {
+		err = fmt.Errorf("%s rejects its own %s", s, operationsOf(alg).answer)
+	}
+	return err
 }
 
 func (r run) hasSamePublicKey(ctx context.Context, k *vaultKey, t *Target, version uint32) (bool, error) {

@@ -147,8 +147,8 @@ func operationsOf(alg hsm.Algorithm) operations {
 // sampleFields are the parameters that making and checking an answer have in common.
 func sampleFields(k *vaultKey, alg hsm.Algorithm) fields {
 	switch {
-	case alg.Family() == hsm.FamilyMAC:
-		return fields{"input": sample, "algorithm": hashOf(alg)}
+	case alg.Family() == hsm.FamilyMAC: // OpenBao's hmac reads only the first name, and its verify only the second
+		return fields{"input": sample, "algorithm": hashOf(alg), "hash_algorithm": hashOf(alg)}
 	case alg.Family() == hsm.FamilySign && k.isRSA():
 		return fields{"input": sample, "hash_algorithm": hashOf(alg), "signature_algorithm": "pkcs1v15"}
 	case alg.Family() == hsm.FamilySign:
