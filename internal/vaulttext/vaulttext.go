@@ -8,6 +8,9 @@ import (
 	"strconv"
 )
 
+// DerivedLabel, with the value true, makes Vault's API demand a context for an ordinary key.
+const DerivedLabel = "transit-derived"
+
 // StrictOption is the name of a mount option that asks for the refusal of an encryption_context that would bind nothing. Every mount now
 // refuses that, but Terraform files set the option, and agents of 1.0.0-rc.1 need it. The state machine stores it like any unknown option.
 const StrictOption = "strict_encryption_context"

@@ -46,7 +46,7 @@ func limitToPB(l fsm.UseLimit) *vaultpb.UseLimit {
 // keyWithUses is a key with what this node's state knows of its uses.
 func (s keysServer) keyWithUses(k fsm.Key) *vaultpb.Key {
 	now := s.vault.Control.State()
-	pb := addExport(addUses(keyToPB(k), now.Ledger().Uses(k)), k, k.Exports(now.Classes().Record(k.Class)))
+	pb := addUses(storedKeyToPB(now, k), now.Ledger().Uses(k))
 	if pb.GetBarrier() != nil && k.Barrier.State == fsm.BarrierPending {
 		pb.Barrier.MayDecrypt = each(control.GracesOf(now.Graces().HoldingKey(k.Name)), graceToPB)
 	}
@@ -65,8 +65,14 @@ func (s keysServer) keyWithUses(k fsm.Key) *vaultpb.Key {
 	}
 	pb.Steps = stepsToPB(now.Schedule().Steps(&k, at))
 	pb.RollsOver = k.RollsOver(now.Classes().Record(k.Class))
+	return pb
+}
+
+// storedKeyToPB is the key without what GetKeyRequest.stored leaves out.
+func storedKeyToPB(now *fsm.State, k fsm.Key) *vaultpb.Key {
 	cluster := now.Cluster()
-	return addHold(addCalendar(pb, now.Schedule().Calendar(&k)), cluster.Hold.Holds(&k), cluster.Lockdown(&k))
+	pb := addCalendar(addExport(keyToPB(k), k, k.Exports(now.Classes().Record(k.Class))), now.Schedule().Calendar(&k))
+	return addHold(pb, cluster.Hold.Holds(&k), cluster.Lockdown(&k))
 }
 
 func graceToPB(g control.Grace) *vaultpb.Grace {

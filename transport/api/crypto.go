@@ -55,9 +55,13 @@ func (s cryptoServer) Verify(ctx context.Context, r *vaultpb.VerifyRequest) (*va
 // Mac implements vaultpb.CryptoServer.
 func (s cryptoServer) Mac(ctx context.Context, r *vaultpb.MacRequest) (*vaultpb.MacReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.MacReply, error) {
+		if err := s.checkForVault(ctx, c, fsm.OpMAC, r); err != nil {
+			return nil, err
+		}
 		o, err := s.vault.Crypto.MAC(ctx, c, fsm.KeyName(r.GetName()), fsm.Version(r.GetVersion()), r.GetData())
 		return &vaultpb.MacReply{
 			Key: string(o.Key), Version: uint32(o.Version), Algorithm: string(o.Algo), Mac: o.Bytes, Node: s.node, Index: o.Index,
+			Checked: r.GetChecks() != nil,
 		}, err
 	})
 }
@@ -87,11 +91,15 @@ var unbound = &vault.Bare{}
 // Encrypt implements vaultpb.CryptoServer.
 func (s cryptoServer) Encrypt(ctx context.Context, r *vaultpb.EncryptRequest) (*vaultpb.EncryptReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.EncryptReply, error) {
+		if err := s.checkForVault(ctx, c, fsm.OpEncrypt, r); err != nil {
+			return nil, err
+		}
 		o, err := s.vault.Crypto.Encrypt(ctx, c, fsm.KeyName(r.GetName()), vault.Plaintext{
 			Bytes: r.GetPlaintext(), Context: r.GetContext(), Bare: bareFromPB(r.GetBare()), Version: fsm.Version(r.GetVersion()),
 		})
 		return &vaultpb.EncryptReply{
 			Key: string(o.Key), Version: uint32(o.Version), Algorithm: string(o.Algo), Ciphertext: o.Bytes, Node: s.node, Index: o.Index,
+			Checked: r.GetChecks() != nil,
 		}, err
 	})
 }
@@ -99,22 +107,31 @@ func (s cryptoServer) Encrypt(ctx context.Context, r *vaultpb.EncryptRequest) (*
 // Decrypt implements vaultpb.CryptoServer.
 func (s cryptoServer) Decrypt(ctx context.Context, r *vaultpb.DecryptRequest) (*vaultpb.DecryptReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.DecryptReply, error) {
+		if err := s.checkForVault(ctx, c, fsm.OpDecrypt, r); err != nil {
+			return nil, err
+		}
 		o, err := s.vault.Crypto.Decrypt(ctx, c, fsm.KeyName(r.GetName()), vault.Ciphertext{
 			Bytes: r.GetCiphertext(), Context: r.GetContext(), Bare: bareFromPB(r.GetBare()), Version: fsm.Version(r.GetVersion()), Reason: r.GetReason(),
 		})
-		return &vaultpb.DecryptReply{Key: string(o.Key), Version: uint32(o.Version), Plaintext: o.Bytes, Node: s.node, Index: o.Index}, err
+		return &vaultpb.DecryptReply{
+			Key: string(o.Key), Version: uint32(o.Version), Plaintext: o.Bytes, Node: s.node, Index: o.Index, Checked: r.GetChecks() != nil,
+		}, err
 	})
 }
 
 // Rewrap implements vaultpb.CryptoServer.
 func (s cryptoServer) Rewrap(ctx context.Context, r *vaultpb.RewrapRequest) (*vaultpb.RewrapReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.RewrapReply, error) {
+		if err := s.checkForVault(ctx, c, fsm.OpRewrap, r); err != nil {
+			return nil, err
+		}
 		o, from, err := s.vault.Crypto.Rewrap(ctx, c, fsm.KeyName(r.GetName()), vault.Ciphertext{
 			Bytes: r.GetCiphertext(), Context: r.GetContext(), Bare: bareFromPB(r.GetBare()), Version: fsm.Version(r.GetVersion()), Reason: r.GetReason(),
 		}, fsm.Version(r.GetToVersion()))
 		return &vaultpb.RewrapReply{
 			Key: string(o.Key), Version: uint32(o.Version), Algorithm: string(o.Algo), Ciphertext: o.Bytes, Node: s.node, Index: o.Index,
 			FromVersion: uint32(from),
+			Checked:     r.GetChecks() != nil,
 		}, err
 	})
 }
@@ -122,11 +139,15 @@ func (s cryptoServer) Rewrap(ctx context.Context, r *vaultpb.RewrapRequest) (*va
 // GenerateDataKey implements vaultpb.CryptoServer.
 func (s cryptoServer) GenerateDataKey(ctx context.Context, r *vaultpb.GenerateDataKeyRequest) (*vaultpb.GenerateDataKeyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.GenerateDataKeyReply, error) {
+		if err := s.checkForVault(ctx, c, fsm.OpDataKey, r); err != nil {
+			return nil, err
+		}
 		d, err := s.vault.Crypto.GenerateDataKey(ctx, c, fsm.KeyName(r.GetName()), r.GetBits(), vault.Plaintext{
 			Context: r.GetContext(), Bare: bareFromPB(r.GetBare()), Version: fsm.Version(r.GetVersion()),
 		})
 		return &vaultpb.GenerateDataKeyReply{
 			Key: string(d.Key), Version: uint32(d.Version), Plaintext: d.Plaintext, Ciphertext: d.Bytes, Node: s.node, Index: d.Index,
+			Checked: r.GetChecks() != nil,
 		}, err
 	})
 }

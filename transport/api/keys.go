@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 
@@ -66,18 +67,30 @@ func (s keysServer) CreateKey(ctx context.Context, r *vaultpb.CreateKeyRequest) 
 // GetKey implements vaultpb.KeysServer.
 func (s keysServer) GetKey(ctx context.Context, r *vaultpb.GetKeyRequest) (*vaultpb.KeyReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.KeyReply, error) {
+		policy.Note(ctx, fsm.ReadKey)
+		if err := s.checkMount(ctx, c, r.GetChecks()); err != nil {
+			return nil, err
+		}
 		k, index, err := s.vault.Control.Key(ctx, c, fsm.KeyName(r.GetName()))
+		if err == nil {
+			err = checkKey(&k, r.GetChecks())
+		}
+		checked := r.GetChecks() != nil
 		if err == nil && r.GetBrief() && !k.Destroyed() { // a tombstone has no kind, which callers then infer from other fields
-			return &vaultpb.KeyReply{Key: briefKeyToPB(&k), Index: index}, nil
+			return &vaultpb.KeyReply{Key: briefKeyToPB(&k), Index: index, Checked: checked}, nil
 		}
 		if err == nil && k.Barrier.State == fsm.BarrierPending && s.vault.Control.CatchUpBriefly(ctx) {
 			k, index, err = s.vault.Control.Key(ctx, c, k.Name) // another node may have told the caller that the change is in force
+		}
+		if err == nil && r.GetStored() {
+			pb, err := s.storedKeyWithPublicKeys(k)
+			return &vaultpb.KeyReply{Key: pb, Index: index, Checked: checked}, err
 		}
 		reply, err := s.keyReply(k, index, err)
 		if err != nil {
 			return nil, err
 		}
-		reply.Key.Decoy = s.vault.Misuse.ShowsDecoy(c, k.Name)
+		reply.Checked, reply.Key.Decoy = checked, s.vault.Misuse.ShowsDecoy(c, k.Name)
 		addKeepers(reply.GetKey(), s.vault.Control.State(), c, &k)
 		for _, v := range k.Versions {
 			if v.StolenTwin(s.vault.Control.State()) {
@@ -91,6 +104,25 @@ func (s keysServer) GetKey(ctx context.Context, r *vaultpb.GetKeyRequest) (*vaul
 	})
 }
 
+func (s keysServer) storedKeyWithPublicKeys(k fsm.Key) (*vaultpb.Key, error) {
+	pb := storedKeyToPB(s.vault.Control.State(), k)
+	if !hsm.Algorithm(k.Algorithm).Asymmetric() {
+		return pb, nil
+	}
+	for i, v := range pb.GetVersions() {
+		v.PublicKey = bytes.Clone(k.Versions[i].PublicKey)
+	}
+	return pb, s.vault.Control.CheckKey(k.Name) // nobody could use what a damaged public key has encrypted
+}
+
+// ListKeyNames implements vaultpb.KeysServer.
+func (s keysServer) ListKeyNames(ctx context.Context, r *vaultpb.ListKeyNamesRequest) (*vaultpb.ListKeyNamesReply, error) {
+	return as(ctx, func(c policy.Principal) (*vaultpb.ListKeyNamesReply, error) {
+		p, err := s.vault.Keys.Names(ctx, c, string(folderFromPB(r.GetFolder())), r.GetAfter(), r.GetLimit())
+		return &vaultpb.ListKeyNamesReply{Names: p.Names, Stopped: p.Stopped, NextAfter: p.Next, Index: p.Index}, err
+	})
+}
+
 // ListKeys implements vaultpb.KeysServer.
 func (s keysServer) ListKeys(ctx context.Context, r *vaultpb.ListKeysRequest) (*vaultpb.ListKeysReply, error) {
 	return as(ctx, func(c policy.Principal) (*vaultpb.ListKeysReply, error) {
@@ -98,7 +130,12 @@ func (s keysServer) ListKeys(ctx context.Context, r *vaultpb.ListKeysRequest) (*
 		reply := &vaultpb.ListKeysReply{NextPageToken: p.Next, Index: p.Index, Total: p.Total}
 		size := 0
 		for i, k := range p.Keys {
-			pb := s.keyWithUses(k)
+			var pb *vaultpb.Key
+			if r.GetStored() {
+				pb = storedKeyToPB(s.vault.Control.State(), k)
+			} else {
+				pb = s.keyWithUses(k)
+			}
 			pb.Decoy = s.vault.Misuse.ShowsDecoy(c, k.Name)
 			if size += proto.Size(pb); size > pipeline.MaxReply/2 && i > 0 { // keys with many labels and versions: the rest is on the next page
 				reply.NextPageToken = p.After(i - 1)

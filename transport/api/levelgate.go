@@ -24,6 +24,7 @@ var methodsBeforeRaise = map[string]bool{
 	vaultpb.Keys_GetKey_FullMethodName:          true,
 	vaultpb.Keys_ResolveKey_FullMethodName:      true,
 	vaultpb.Keys_ListKeys_FullMethodName:        true,
+	vaultpb.Keys_ListKeyNames_FullMethodName:    true,
 	vaultpb.Keys_KeyHistory_FullMethodName:      true,
 	vaultpb.Keys_ListDependants_FullMethodName:  true,
 	vaultpb.Keys_WithdrawSignOff_FullMethodName: true,

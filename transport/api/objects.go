@@ -156,7 +156,7 @@ func contentFromPB(c *vaultpb.ObjectContent) fsm.Content {
 }
 
 func attributeToPB(a fsm.Attribute) *vaultpb.ObjectAttribute {
-	return &vaultpb.ObjectAttribute{Name: a.Name, Index: a.Index, Type: a.Type, Value: a.Value, Uri: a.URI}
+	return &vaultpb.ObjectAttribute{Name: a.Name, Index: a.Index, Type: a.Type, Value: slices.Clone(a.Value), Uri: a.URI}
 }
 
 func attributeFromPB(a *vaultpb.ObjectAttribute) fsm.Attribute {

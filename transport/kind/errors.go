@@ -27,6 +27,10 @@ const (
 	MetaUnknownIndex = "unknown_index"
 	// MetaRetryAfter is in a LIMIT that passes by itself: the seconds after which to call again.
 	MetaRetryAfter = "retry_after"
+	// MetaNoRoute marks a NotFound that Vault's API answers with 404 whatever the method, as for a disabled mount.
+	MetaNoRoute = "no_route"
+	// MetaAlgorithm is that of a key which does not fit VaultChecks.algorithm.
+	MetaAlgorithm = "algorithm"
 )
 
 // CauseWriteLimit is the MetaCause of a LIMIT on the number of recent writes. It holds for the whole cluster, so no other node does better.

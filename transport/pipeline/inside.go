@@ -37,6 +37,12 @@ func (c inside) RegisterService(desc *grpc.ServiceDesc, service any) {
 	}
 }
 
+// lent lists the other frequent or large calls whose handlers neither keep their request, nor put the state's memory into their reply.
+var lent = map[string]bool{
+	vaultpb.Crypto_Encrypt_FullMethodName: true, vaultpb.Crypto_Decrypt_FullMethodName: true, vaultpb.Crypto_Mac_FullMethodName: true,
+	vaultpb.Keys_GetKey_FullMethodName: true, vaultpb.Keys_ListKeys_FullMethodName: true, vaultpb.Keys_ListKeyNames_FullMethodName: true,
+}
+
 // Invoke implements grpc.ClientConnInterface.
 func (c inside) Invoke(ctx context.Context, method string, args, reply any, _ ...grpc.CallOption) error {
 	m, ok := c.methods[method]
@@ -44,8 +50,7 @@ func (c inside) Invoke(ctx context.Context, method string, args, reply any, _ ..
 		return status.Errorf(codes.Unimplemented, "there is no unary method %s", method)
 	}
 	pass := hand
-	if cost := c.server.door.methods[method].Cost; cost == Items || method == vaultpb.Crypto_Encrypt_FullMethodName ||
-		method == vaultpb.Crypto_Decrypt_FullMethodName {
+	if c.server.door.methods[method].Cost == Items || lent[method] {
 		pass = lend
 	}
 	answer, err := m.unary(m.service, arriving(ctx), func(into any) error { return pass(into, args) }, c.server.unary)

@@ -93,9 +93,13 @@ func (o operation[Q, R]) each(ctx context.Context, r *request) (results, error) 
 			return results{}, r.err
 		}
 		reply, err := o.call(ctx, request)
+		err = r.confirm(reply, err)
 		r.scratch.settled = o.decoded && err == nil
 		one, err := o.answer(r.params, request, reply, err)
 		return results{all: []result{one}}, err
+	}
+	if err := r.checkNow(ctx); err != nil {
+		return results{}, err
 	}
 	all, good := r.scratch.results.take(len(items)), 0
 	for rest := items; len(rest) > 0; rest = items[len(all):] {

@@ -3,6 +3,7 @@ package transit
 import (
 	"cmp"
 	"context"
+	"errors"
 	"encoding/base64"
 	"net/http"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/conclave-vault/conclave/hsm"
+	"github.com/conclave-vault/conclave/internal/vaulttext"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -44,7 +46,7 @@ func (p *params) binding() (map[string]string, *vaultpb.Bare) {
 
 // ciphertext reads a ciphertext and what it is tied to. Without Vault's prefix, it is the base64 of what Conclave's own API or
 // AWS KMS's returned, and the version is 0. Such a ciphertext may have any context pairs, for which Vault has no parameter, so
-// encryption_context is Conclave's own. Everywhere else it binds nothing: see checkEncryptionContext.
+// encryption_context is Conclave's own. Everywhere else it binds nothing: see refuseEncryptionContext.
 func (p *params) ciphertext() (version uint32, b []byte, bound map[string]string, bare *vaultpb.Bare) {
 	bound, bare = p.binding()
 	text := p.text("ciphertext")
@@ -86,58 +88,29 @@ func explainUnprefixed(version uint32, err error) error {
 	return kind.New(kind.NotVerified, "invalid ciphertext: "+textOf(err)+". "+unprefixedAdvice, nil)
 }
 
-// demandContext refuses a request without a context for a key that was made with derived=true.
-func (r *request) demandContext(ctx context.Context, items []*params) error {
-	if !slices.ContainsFunc(items, func(p *params) bool { return len(p.bytes("context")) == 0 }) {
-		return nil
-	}
-	k, err := r.getBriefKey(ctx)
-	if err == nil && derived(k) {
-		return invalid("missing 'context' for key derivation: key %s was created with derived=true", r.key())
-	}
-	return err
-}
-
 // encrypt makes the key if there is none and the caller may, as Vault does.
 func (r *request) encrypt(ctx context.Context) (any, error) {
 	version, items, convergent := r.number("key_version"), r.items(), r.flag("convergent_encryption")
-	fresh := r.newKey(r.flag("derived") || convergent)
-	if r.err != nil {
+	if r.newKey(r.flag("derived") || convergent); r.err != nil { // the settings of a new key are checked even if the key exists
 		return nil, r.err
 	}
-	if r.mount.GetNoUpsert() {
-		fresh = nil
-	}
-	if err := r.demandContext(ctx, items); err != nil && !is(err, kind.NotFound) {
-		return nil, err
-	}
+	r.demandContext(items)
 	if err := asAsked(ctx, r); err != nil {
 		return nil, err
 	}
-	key, made := r.key(), false
+	key, tried, made := r.key(), false, false
 	return operation[*vaultpb.EncryptRequest, *vaultpb.EncryptReply]{
 		failed: http.StatusBadRequest, call: r.crypto.Encrypt, decoded: true,
 		ask: func(p *params) *vaultpb.EncryptRequest {
 			req := &vaultpb.EncryptRequest{Name: key, Plaintext: r.plaintextOf(p), Version: cmp.Or(p.number("key_version"), version)}
 			req.Context, req.Bare = p.binding()
+			req.Checks = r.unchecked
 			return req
 		},
 		answer: func(_ *params, req *vaultpb.EncryptRequest, reply *vaultpb.EncryptReply, err error) (result, error) {
-			if is(err, kind.NotFound) && fresh != nil && req.Version == 0 && strings.HasPrefix(fresh.Algorithm, "aes-") {
-				if req.Context == nil && (convergent || fresh.Labels != nil) {
-					return result{}, invalid("missing 'context' for key derivation: a derived or convergent key needs one, so no key was created")
-				}
-				if req.Context != nil && !convergent {
-					fresh.Labels = []*vaultpb.Label{{Name: derivedLabel, Value: "true"}}
-				}
-				created, refused := r.keys.CreateKey(ctx, fresh)
-				r.warnOfClass(created.GetKey())
-				if is(refused, kind.AlreadyExists) { // somebody was faster
-					refused = asAsked(ctx, r)
-				}
-				if fresh, made = nil, refused == nil; !made && !is(refused, kind.Denied) {
-					err = refused
-				}
+			if is(err, kind.NotFound) && !tried && req.Version == 0 {
+				made, err = r.upsert(ctx, req, err)
+				tried = !errors.Is(err, errUpsertNeedsContext) // a later item may have the context that this one lacks
 			}
 			if made && is(err, kind.NotFound) {
 				reply, err = r.crypto.Encrypt(ctx, req)
@@ -150,8 +123,36 @@ func (r *request) encrypt(ctx context.Context) (any, error) {
 	}.each(ctx, r)
 }
 
+var errUpsertNeedsContext = invalid("missing 'context' for key derivation: a derived or convergent key needs one, so no key was created")
+
+// upsert creates the key that an encryption did not find. It returns the error notFound unless there is a better one.
+func (r *request) upsert(ctx context.Context, req *vaultpb.EncryptRequest, notFound error) (made bool, _ error) {
+	if err := r.checkMount(ctx, folderOf(r.namespace, split(r.mountPath))); err != nil {
+		return false, err
+	}
+	convergent := r.flag("convergent_encryption")
+	fresh := r.newKey(r.flag("derived") || convergent)
+	switch {
+	case r.mount.GetNoUpsert() || !strings.HasPrefix(fresh.GetAlgorithm(), "aes-"):
+		return false, notFound
+	case req.GetContext() == nil && (convergent || fresh.GetLabels() != nil):
+		return false, errUpsertNeedsContext
+	case req.GetContext() != nil && !convergent:
+		fresh.Labels = []*vaultpb.Label{{Name: vaulttext.DerivedLabel, Value: "true"}}
+	}
+	created, refused := r.keys.CreateKey(ctx, fresh)
+	r.warnOfClass(created.GetKey())
+	if is(refused, kind.AlreadyExists) { // somebody was faster
+		refused = asAsked(ctx, r)
+	}
+	if refused == nil || is(refused, kind.Denied) {
+		return refused == nil, notFound
+	}
+	return false, refused
+}
+
 func (r *request) algorithmOf(ctx context.Context) string {
-	k, _ := r.getKey(ctx) // it only adds a hint
+	k, _ := r.getBriefKey(ctx) // it only adds a hint
 	return k.GetAlgorithm()
 }
 
@@ -164,7 +165,7 @@ func (r *request) decrypt(ctx context.Context) (any, error) {
 	return operation[*vaultpb.DecryptRequest, *vaultpb.DecryptReply]{
 		failed: http.StatusBadRequest, call: r.crypto.Decrypt, decoded: true,
 		ask: func(p *params) *vaultpb.DecryptRequest {
-			req := &vaultpb.DecryptRequest{Name: key, Reason: reason}
+			req := &vaultpb.DecryptRequest{Name: key, Reason: reason, Checks: r.unchecked}
 			req.Version, req.Ciphertext, req.Context, req.Bare = p.ciphertext()
 			return req
 		},
@@ -184,7 +185,7 @@ func (r *request) reason() string { return strings.Clone(r.text("reason")) }
 // cameOver reports whether Vault itself may have made a ciphertext: its version is imported, and it lacks the key's header.
 // Vault ignores the context of a key that is not derived.
 func (r *request) cameOver(ctx context.Context, req *vaultpb.DecryptRequest) bool {
-	k, _ := r.getKey(ctx) // else the first answer stands
+	k, _ := r.getStoredKey(ctx) // else the first answer stands
 	if b := req.GetCiphertext(); len(b) > 16 && uuid.UUID(b[1:17]).String() == k.GetId() {
 		return false
 	}
@@ -198,7 +199,7 @@ func (r *request) rewrap(ctx context.Context) (any, error) {
 	return operation[*vaultpb.RewrapRequest, *vaultpb.RewrapReply]{
 		failed: http.StatusOK, call: r.crypto.Rewrap,
 		ask: func(p *params) *vaultpb.RewrapRequest {
-			req := &vaultpb.RewrapRequest{Name: key, ToVersion: cmp.Or(p.number("key_version"), version), Reason: reason}
+			req := &vaultpb.RewrapRequest{Name: key, ToVersion: cmp.Or(p.number("key_version"), version), Reason: reason, Checks: r.unchecked}
 			req.Version, req.Ciphertext, req.Context, req.Bare = p.ciphertext()
 			return req
 		},
@@ -221,10 +222,10 @@ func (r *request) dataKey(ctx context.Context) (any, error) {
 	if req.Context, req.Bare = r.binding(); r.err != nil {
 		return nil, r.err
 	}
-	if err := r.demandContext(ctx, []*params{r.params}); err != nil {
-		return nil, err
-	}
+	r.demandContext([]*params{r.params})
+	req.Checks = r.unchecked
 	reply, err := r.crypto.GenerateDataKey(ctx, req)
+	err = r.confirm(reply, err)
 	answer := object{"ciphertext": versioned(reply.GetVersion(), reply.GetCiphertext(), std), "key_version": reply.GetVersion()}
 	if r.parts[0] == "plaintext" {
 		answer["plaintext"] = std.EncodeToString(reply.GetPlaintext())

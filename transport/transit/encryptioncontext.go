@@ -26,13 +26,9 @@ func checkQuery(r *http.Request) error {
 	return nil
 }
 
-// checkEncryptionContext refuses a whole request with an encryption_context that the route ignores, because the caller believes that it
+// refuseEncryptionContext refuses a whole request with an encryption_context that the route ignores, because the caller believes that it
 // keeps other tenants out. Call it after checkMount, which authenticates the caller.
-func (r *request) checkEncryptionContext(ctx context.Context) error {
-	parameter := r.ignoredEncryptionContext()
-	if parameter == "" {
-		return nil
-	}
+func (r *request) refuseEncryptionContext(ctx context.Context, parameter string) error {
 	r.log.warn(ctx, r.pattern, r.key())
 	return invalid("%s binds nothing here, so nothing was done: it applies only to decrypting or rewrapping a ciphertext of Conclave's "+
 		"or AWS KMS's API. To bind a value, pass context, as one base64 string, when you encrypt and decrypt it", parameter)

@@ -3,10 +3,10 @@ package transit
 import (
 	"context"
 	"crypto/ed25519"
-	"encoding/pem"
 	"strconv"
 	"strings"
 
+	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -25,7 +25,7 @@ func (r catalog) export(ctx context.Context) (any, error) {
 	default:
 		return nil, invalid("invalid export type: Conclave exports only public-key")
 	}
-	k, err := r.existing(ctx)
+	k, err := unlessDeleted(r.getStoredKey(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +35,7 @@ func (r catalog) export(ctx context.Context) (any, error) {
 	keys := object{}
 	for _, v := range k.GetVersions() {
 		if number := strconv.Itoa(int(v.GetVersion())); reliable(k, v) && (version == "" || version == number) {
-			if keys[number], err = r.publicKey(ctx, v, format); err != nil {
+			if keys[number], err = formatPublicKey(k, v, format); err != nil {
 				return nil, err
 			}
 		}
@@ -47,19 +47,19 @@ func (r catalog) export(ctx context.Context) (any, error) {
 	return object{"name": r.name, "type": typeOf(k), "keys": keys}, nil
 }
 
-// publicKey writes a version's public key in one of OpenBao's formats. The default is PEM, but for Ed25519 the raw key.
-func (r *request) publicKey(ctx context.Context, v *vaultpb.KeyVersion, format string) (string, error) {
-	reply, err := r.keys.GetPublicKey(ctx, &vaultpb.GetPublicKeyRequest{Name: r.key(), Version: v.GetVersion()})
-	block, _ := pem.Decode([]byte(reply.GetPem()))
-	switch edwards := reply.GetAlgorithm() == "ed25519"; {
-	case err != nil || block == nil:
-		return "", err
-	case edwards && (format == "" || format == "raw"):
-		return std.EncodeToString(block.Bytes[max(0, len(block.Bytes)-ed25519.PublicKeySize):]), nil
+// formatPublicKey writes a version's public key in one of OpenBao's formats. The default is PEM, but for Ed25519 the raw key.
+func formatPublicKey(k *vaultpb.Key, v *vaultpb.KeyVersion, format string) (string, error) {
+	switch der := v.GetPublicKey(); {
+	case len(der) == 0 && !hsm.Algorithm(k.GetAlgorithm()).Asymmetric():
+		return "", invalid("%s keys are secret and have no public key", k.GetAlgorithm())
+	case len(der) == 0:
+		return "", errUnchecked
+	case k.GetAlgorithm() == "ed25519" && (format == "" || format == "raw"):
+		return std.EncodeToString(der[max(0, len(der)-ed25519.PublicKeySize):]), nil
 	case format == "der":
-		return std.EncodeToString(block.Bytes), nil
+		return std.EncodeToString(der), nil
 	case format == "" || format == "pem":
-		return reply.GetPem(), nil
+		return hsm.PublicKeyPEM(der), nil
 	}
 	return "", invalid("invalid format: use der or pem, or raw for an ed25519 key")
 }

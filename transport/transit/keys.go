@@ -3,6 +3,7 @@ package transit
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -24,15 +25,11 @@ type catalog struct{ *request }
 
 // Labels keep the settings that only this door knows.
 const (
-	derivedLabel      = "transit-derived"
 	deletionLabel     = "transit-deletion-allowed"
 	firstVersionLabel = vaulttext.FirstVersionLabel
 	// byMountLabel marks a key that is exportable only by its mount's option, until a write of its configuration confirms or ends that.
 	byMountLabel = "transit-exportable-by-mount"
 )
-
-// DerivedLabel, with the value true, makes a context mandatory for an ordinary key.
-const DerivedLabel = derivedLabel
 
 // retired is the reason for which min_decryption_version suspends versions. It resumes no others.
 const retired = vaulttext.MinDecryptionReason
@@ -89,8 +86,15 @@ func (r *request) getBriefKey(ctx context.Context) (*vaultpb.Key, error) {
 	return r.askForKey(ctx, &vaultpb.GetKeyRequest{Name: r.key(), Brief: true})
 }
 
+// getStoredKey is enough to describe a key. See GetKeyRequest.stored.
+func (r *request) getStoredKey(ctx context.Context) (*vaultpb.Key, error) {
+	return r.askForKey(ctx, &vaultpb.GetKeyRequest{Name: r.key(), Stored: true})
+}
+
 func (r *request) askForKey(ctx context.Context, asked *vaultpb.GetKeyRequest) (*vaultpb.Key, error) {
+	asked.Checks = r.unchecked
 	reply, err := r.keys.GetKey(ctx, asked)
+	err = r.confirm(reply, err)
 	if is := advice.KindOf(reply.GetKey()); err == nil && !is.IsVisibleTo(fsm.ProtocolVault) {
 		return nil, invalid("key %s is %s, and Vault's API cannot use such a key", r.key(), is.Noun)
 	}
@@ -103,7 +107,10 @@ func deleted(k *vaultpb.Key) bool {
 
 // existing is getKey for a key that Vault's clients must not find once it is deleted.
 func (r *request) existing(ctx context.Context) (*vaultpb.Key, error) {
-	k, err := r.getKey(ctx)
+	return unlessDeleted(r.getKey(ctx))
+}
+
+func unlessDeleted(k *vaultpb.Key, err error) (*vaultpb.Key, error) {
 	if err == nil && deleted(k) {
 		err = kind.New(kind.NotFound, fmt.Sprintf("key %s is %s", k.GetName(), k.GetState()), nil)
 	}
@@ -112,7 +119,7 @@ func (r *request) existing(ctx context.Context) (*vaultpb.Key, error) {
 
 func (r catalog) readKey(ctx context.Context) (any, error) {
 	r.accept("context") // it selects the public key of a derived signing key, and there are none
-	k, err := r.existing(ctx)
+	k, err := unlessDeleted(r.getStoredKey(ctx))
 	if slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetOrigin() == "imported" }) {
 		r.noteMACHash(k) // an import's reply has no body, and few clients show its header
 	}
@@ -122,18 +129,11 @@ func (r catalog) readKey(ctx context.Context) (any, error) {
 func typeOf(k *vaultpb.Key) string { return cmp.Or(types[k.GetAlgorithm()], k.GetAlgorithm()) }
 
 // derived reports whether every use of a key needs a context, by either construction.
-func derived(k *vaultpb.Key) bool { return k.GetDerived() || labelled(k, derivedLabel) }
+func derived(k *vaultpb.Key) bool { return k.GetDerived() || labelled(k, vaulttext.DerivedLabel) }
 
 // reliable reports whether a version is shown to clients. They build lists of trusted keys from what they see, and know no states.
 func reliable(k *vaultpb.Key, v *vaultpb.KeyVersion) bool {
 	return !stopped(v) && k.GetLockdown() == "" && !k.GetHeld()
-}
-
-// showsLatest reports whether a key's description has the version that it gives as latest_version.
-func showsLatest(k *vaultpb.Key) bool {
-	return slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool {
-		return v.GetVersion() == k.GetPrimaryVersion() && reliable(k, v)
-	})
 }
 
 // describe is Vault's description of a key.
@@ -143,17 +143,9 @@ func (r catalog) describe(ctx context.Context, k *vaultpb.Key, err error) (any, 
 	}
 	algorithm := k.GetAlgorithm()
 	aes, mac, oaep := strings.HasPrefix(algorithm, "aes-"), strings.HasPrefix(algorithm, "hmac-"), strings.HasSuffix(algorithm, "-oaep")
-	versions := object{}
-	for _, v := range k.GetVersions() {
-		switch number := strconv.Itoa(int(v.GetVersion())); {
-		case !reliable(k, v):
-		case aes || mac:
-			versions[number] = v.GetCreatedAt().GetSeconds()
-		default:
-			if versions[number], err = r.publicHalf(ctx, algorithm, v); err != nil {
-				return nil, err
-			}
-		}
+	versions, err := r.describeVersions(ctx, k, aes || mac)
+	if err != nil {
+		return nil, err
 	}
 	if fsm.StateNamed(k.GetState()) != fsm.StateActive || k.GetLockdown() != "" || k.GetHeld() {
 		r.warn("key %s cannot be used in its current state: see conclave key show", k.GetName())
@@ -186,39 +178,72 @@ func (r catalog) describe(ctx context.Context, k *vaultpb.Key, err error) (any, 
 	return answer, nil
 }
 
-func (r catalog) publicHalf(ctx context.Context, algorithm string, v *vaultpb.KeyVersion) (object, error) {
-	public, err := r.publicKey(ctx, v, "")
-	return object{
-		"name": strings.Replace(algorithm, "ecdsa-p", "P-", 1), "public_key": public, "certificate_chain": "",
-		"creation_time": v.GetCreatedAt().AsTime().Format(time.RFC3339Nano),
-	}, err
+// publicVersion describes a version of a key pair.
+type publicVersion struct {
+	CertificateChain string `json:"certificate_chain"`
+	CreationTime     string `json:"creation_time"`
+	Name             string `json:"name"`
+	PublicKey        string `json:"public_key"`
+}
+
+// describeVersions maps each reliable version to its time of creation if the key is secret, and otherwise to a publicVersion.
+func (r catalog) describeVersions(ctx context.Context, k *vaultpb.Key, secret bool) (json.RawMessage, error) {
+	if !secret && !slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return len(v.GetPublicKey()) > 0 }) {
+		var err error
+		if k, err = r.getStoredKey(ctx); err != nil { // the reply to a change has no public keys
+			return nil, err
+		}
+	}
+	text := []byte{'{'}
+	for _, v := range k.GetVersions() {
+		if !reliable(k, v) {
+			continue
+		}
+		if len(text) > 1 {
+			text = append(text, ',')
+		}
+		text = append(strconv.AppendUint(append(text, '"'), uint64(v.GetVersion()), 10), `":`...)
+		if secret {
+			text = strconv.AppendInt(text, v.GetCreatedAt().GetSeconds(), 10)
+			continue
+		}
+		public, err := formatPublicKey(k, v, "")
+		if err != nil {
+			return nil, err
+		}
+		described, _ := json.Marshal(publicVersion{ // strings always can be
+			CreationTime: v.GetCreatedAt().AsTime().Format(time.RFC3339Nano), PublicKey: public,
+			Name: strings.Replace(k.GetAlgorithm(), "ecdsa-p", "P-", 1),
+		})
+		text = append(text, described...)
+	}
+	return append(text, '}'), nil
 }
 
 // maxListed bounds the keys that one request looks at.
 const maxListed = 100_000
 
-// walk calls see with the keys below a folder that the caller may read, in order, until it returns false. Names come without the folder.
-func (r *request) walk(ctx context.Context, folder, after string, see func(string, *vaultpb.Key) bool) error {
-	req := &vaultpb.ListKeysRequest{PageSize: 1000, Prefix: place{folder: folder}.key()}
-	if after != "" {
-		req.PageToken = "after:" + req.Prefix + after
-	}
+// walk calls see with the keys below a folder that the caller may read, in order.
+func (r *request) walk(ctx context.Context, folder string, see func(*vaultpb.Key)) error {
+	req := &vaultpb.ListKeysRequest{PageSize: 1000, Prefix: place{folder: folder}.key(), Stored: true}
 	for looked := 0; looked < maxListed; looked += int(req.PageSize) {
 		page, err := r.keys.ListKeys(ctx, req)
 		if err != nil {
 			return err
 		}
 		for _, k := range page.GetItems() {
-			if !deleted(k) && advice.KindOf(k).IsVisibleTo(fsm.ProtocolVault) && !see(strings.TrimPrefix(k.GetName(), req.Prefix), k) {
-				return nil
+			if !deleted(k) && advice.KindOf(k).IsVisibleTo(fsm.ProtocolVault) {
+				see(k)
 			}
 		}
 		if req.PageToken = page.GetNextPageToken(); req.PageToken == "" {
 			return nil
 		}
 	}
-	return invalid("there are more than %d keys to look at: list with limit and after, or with conclave key list", maxListed)
+	return errTooManyKeys
 }
+
+var errTooManyKeys = invalid("there are more than %d keys to look at: list with limit and after, or with conclave key list", maxListed)
 
 // listKeys leaves out stopped keys, because clients such as SPIRE read the latest version of every listed key, and give up if one is
 // missing. Such a key can still be read by its name, or Terraform would create it again.
@@ -232,19 +257,23 @@ func (r catalog) listKeys(ctx context.Context) (any, error) {
 	if r.err != nil {
 		return nil, r.err
 	}
-	err := r.walk(ctx, r.folder, after, func(name string, k *vaultpb.Key) bool {
-		switch {
-		case strings.Contains(name, "/"): // it is another mount's
-		case showsLatest(k):
-			all = append(all, name)
-		default:
-			omitted++
+	for req := (&vaultpb.ListKeyNamesRequest{Folder: r.folder, After: after}); limit == 0 || len(all) < int(limit); {
+		if len(all)+omitted >= maxListed {
+			return nil, errTooManyKeys
 		}
-		return limit == 0 || len(all) < int(limit)
-	})
+		if limit != 0 {
+			req.Limit = limit - uint32(len(all))
+		}
+		page, err := r.keys.ListKeyNames(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		all, omitted = append(all, page.GetNames()...), omitted+int(page.GetStopped())
+		if req.After = page.GetNextAfter(); req.GetAfter() == "" {
+			break
+		}
+	}
 	switch {
-	case err != nil:
-		return nil, err
 	case all == nil && omitted == 0:
 		return nil, kind.New(kind.NotFound, "there is no key here that you may see", nil)
 	case all == nil:
@@ -290,7 +319,7 @@ func (r *request) newKey(derived bool) *vaultpb.CreateKeyRequest {
 		req.RotateEvery = durationpb.New(every)
 	}
 	if derived && !req.GetConvergent() {
-		req.Labels = []*vaultpb.Label{{Name: derivedLabel, Value: "true"}}
+		req.Labels = []*vaultpb.Label{{Name: vaulttext.DerivedLabel, Value: "true"}}
 	}
 	switch {
 	case strings.HasSuffix(named, "chacha20-poly1305"):

@@ -195,11 +195,9 @@ func TestAKVReadNeverGetsAStatusOfAnOutage(t *testing.T) {
 	t.Parallel()
 	w, _ := startKV(t)
 	for _, k := range []kind.Kind{kind.Deadline, kind.Internal, kind.Limit} {
-		address := w.serveHooked(vaultpb.Keys_ListKeys_FullMethodName, func(func() error) error {
-			return kind.New(k, "an outage", map[string]string{kind.MetaRetryAfter: "1"})
-		})
-		w.gets(0, address, "kmip/db/data/1")
-		w.gets(k.HTTP(), address, "transit/keys?list=true")
+		fail := func(func() error) error { return kind.New(k, "an outage", map[string]string{kind.MetaRetryAfter: "1"}) }
+		w.gets(0, w.serveHooked(vaultpb.Keys_ListKeys_FullMethodName, fail), "kmip/db/data/1")
+		w.gets(k.HTTP(), w.serveHooked(vaultpb.Keys_ListKeyNames_FullMethodName, fail), "transit/keys?list=true")
 	}
 	w.gets(200, w.Addresses()[0], "kmip/db/data/1")
 	w.must(w.admin.Seal(t.Context(), &vaultpb.SealRequest{Reason: "drill"}))

@@ -24,16 +24,14 @@ var engines = map[string]string{"": "transit", "x509": "pki", "ssh": "ssh"}
 
 // checkMount reads the record of the request's mount, and refuses the request if the mount is disabled.
 func (r *request) checkMount(ctx context.Context, folder string) error {
+	r.unchecked = nil
 	reply, err := r.keys.GetMount(ctx, &vaultpb.GetMountRequest{Folder: folder, SwitchesOnly: true})
 	if r.mount = reply.GetMount(); r.mount.GetDisabled() {
 		return kind.New(kind.NotFound, fmt.Sprintf("no handler for route %.200q: the mount %s/ is disabled. Its keys still exist: "+
-			"enable the mount to use them again", r.path, r.mountPath), map[string]string{metaNoRoute: "true"})
+			"enable the mount to use them again", r.path, r.mountPath), map[string]string{kind.MetaNoRoute: "true"})
 	}
 	return err
 }
-
-// metaNoRoute marks an error that is answered with 404 whatever the method.
-const metaNoRoute = "no_route"
 
 // record returns the record of a mount, or a new one.
 func (r *request) record(ctx context.Context, path []string) (*vaultpb.Mount, error) {
@@ -80,13 +78,12 @@ func (r mounts) folders(ctx context.Context) (object, error) {
 	namespace := strings.Join(split(r.namespace), "/")
 	prefix := place{folder: namespace}.key()
 	found := map[string]string{namespace: engines[""]} // the type, by folder
-	err := r.walk(ctx, namespace, "", func(_ string, k *vaultpb.Key) bool {
+	err := r.walk(ctx, namespace, func(k *vaultpb.Key) {
 		if issues := k.GetIssues(); engines[issues] != "" && issues != "" {
 			found[k.GetName()] = engines[issues]
 		} else if i := strings.LastIndexByte(k.GetName(), '/'); issues == "" && i > 0 && found[k.GetName()[:i]] == "" {
 			found[k.GetName()[:i]] = engines[""]
 		}
-		return true
 	})
 	if err != nil {
 		return nil, err

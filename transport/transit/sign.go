@@ -195,25 +195,26 @@ func (r *request) checkMAC(k *vaultpb.Key) {
 }
 
 func (r *request) hmac(ctx context.Context) (any, error) {
-	k, err := r.getBriefKey(ctx)
-	if err != nil {
-		return nil, err
-	}
-	r.checkMAC(k)
-	version := r.number("key_version")
-	return operation[*vaultpb.MacRequest, *vaultpb.MacReply]{
+	key, version := r.key(), r.number("key_version")
+	r.unchecked.Algorithm = "hmac-" + strongHashes[r.hashName()]
+	answer, err := operation[*vaultpb.MacRequest, *vaultpb.MacReply]{
 		failed: http.StatusOK, call: r.crypto.Mac,
 		ask: func(p *params) *vaultpb.MacRequest {
-			return &vaultpb.MacRequest{Name: k.GetName(), Data: p.message("input"), Version: version}
+			return &vaultpb.MacRequest{Name: key, Data: p.message("input"), Version: version, Checks: r.unchecked}
 		},
 		answer: func(_ *params, _ *vaultpb.MacRequest, reply *vaultpb.MacReply, err error) (result, error) {
 			return result{member: hmacMember, value: reply.GetMac(), encoding: std, version: reply.GetVersion()}, err
 		},
 	}.each(ctx, r)
+	if algorithm := kind.Metadata(err)[kind.MetaAlgorithm]; algorithm != "" {
+		r.checkMAC(&vaultpb.Key{Name: key, Algorithm: algorithm})
+		return nil, cmp.Or(r.err, err)
+	}
+	return answer, err
 }
 
 func (r *request) verify(ctx context.Context) (any, error) {
-	k, err := r.getKey(ctx)
+	k, err := r.getBriefKey(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/transit"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
+	"github.com/conclave-vault/conclave/vault"
 )
 
 // requester sends a request without a body to Vault's API.
@@ -188,10 +189,20 @@ type oneKey struct {
 
 func (o oneKey) Invoke(_ context.Context, _ string, _, reply any, _ ...grpc.CallOption) error {
 	switch reply := reply.(type) {
-	case *vaultpb.ListKeysReply:
-		reply.Items = []*vaultpb.Key{o.key}
+	case *vaultpb.ListKeyNamesReply:
+		stored := fsm.Key{Name: fsm.KeyName(o.key.GetName()), Primary: fsm.Version(o.key.GetPrimaryVersion())}
+		for _, v := range o.key.GetVersions() {
+			version := fsm.KeyVersion{Version: fsm.Version(v.GetVersion()), State: fsm.StateNamed(v.GetState())}
+			if v.GetSuspendedFor() != "" {
+				version.Suspension = &fsm.Suspension{Reason: v.GetSuspendedFor()}
+			}
+			stored.Versions = append(stored.Versions, version)
+		}
+		if exists, usable := vault.ListsKey(&stored); exists && usable && !o.key.GetHeld() && o.key.GetLockdown() == "" {
+			reply.Names = []string{o.key.GetName()}
+		}
 	case *vaultpb.KeyReply:
-		reply.Key = o.key
+		reply.Key, reply.Checked = o.key, true
 	}
 	return nil
 }

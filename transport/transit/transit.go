@@ -1,6 +1,7 @@
 package transit
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -55,10 +56,11 @@ type request struct {
 	*door
 	*params
 	place
-	path      string         // below Prefix
-	pattern   string         // of the route
-	mount     *vaultpb.Mount // nil: the mount has no record
-	batch     []*params      // see items
+	path      string               // below Prefix
+	pattern   string               // of the route
+	mount     *vaultpb.Mount       // nil: the mount has no record
+	unchecked *vaultpb.VaultChecks // what the next call must carry; nil: nothing. The mount's record is not read meanwhile
+	batch     []*params            // see items
 	scratch   *scratch
 	namespace string
 	token     string // as it came; only ever sent back
@@ -317,7 +319,7 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		answer, err = q.patiently(ctx, routes[i])
 	}
 	switch {
-	case kind.Of(err) == kind.NotFound && method != put, kind.Metadata(err)[metaNoRoute] != "":
+	case kind.Of(err) == kind.NotFound && method != put, kind.Metadata(err)[kind.MetaNoRoute] != "":
 		// Clients take this code for "there is none", and any other for an error.
 		fail(w, http.StatusNotFound, textOf(err))
 	case err != nil:
@@ -338,14 +340,27 @@ func (r *request) answer(ctx context.Context, found route) (any, error) {
 		r.place, found = at, routes[i]
 	}
 	r.pattern = found.pattern
-	if r.mountPath != "" && r.mountPath != "sys/tools" && found.action != public {
-		if err := r.checkMount(ctx, folderOf(r.namespace, split(r.mountPath))); err != nil {
-			return nil, err
-		}
-		if err := r.checkEncryptionContext(ctx); err != nil {
-			return nil, err
-		}
+	if r.mountPath == "" || r.mountPath == "sys/tools" || found.action == public {
+		return r.run(ctx, found)
 	}
+	folder := folderOf(r.namespace, split(r.mountPath))
+	if ignored := r.ignoredEncryptionContext(); ignored != "" || !found.carriesChecks() {
+		if err := r.checkMount(ctx, folder); err != nil {
+			return nil, err
+		} else if ignored != "" {
+			return nil, r.refuseEncryptionContext(ctx, ignored)
+		}
+		return r.run(ctx, found)
+	}
+	r.unchecked = &vaultpb.VaultChecks{Folder: folder}
+	answer, err := r.run(ctx, found)
+	if r.unchecked != nil { // no call was made, or the mount is disabled
+		err = cmp.Or(r.checkMount(ctx, folder), err)
+	}
+	return answer, err
+}
+
+func (r *request) run(ctx context.Context, found route) (any, error) {
 	if found.method == put {
 		if err := r.checkFolderInName(found.pattern); err != nil {
 			return nil, err
@@ -443,7 +458,7 @@ func invalid(format string, args ...any) error {
 // What Vault has and Conclave refuses.
 var (
 	errNoPath = kind.New(kind.NotFound, "unsupported path: Conclave has Vault's transit engine and parts of its PKI and SSH engines, "+
-		"and no other; see conclave help vault-api", map[string]string{metaNoRoute: "true"})
+		"and no other; see conclave help vault-api", map[string]string{kind.MetaNoRoute: "true"})
 	errNoBackup = invalid("keys are not backed up or restored in plain text: see conclave help backup, " +
 		"and to bring a key from Vault, conclave help move-from-vault")
 	errNoCertificates = invalid("a transit key has no certificate and signs no CSR in Conclave: certify it with conclave ca issue")

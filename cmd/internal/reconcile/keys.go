@@ -19,10 +19,10 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/lookup"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/internal/vaulttext"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/api"
 	"github.com/conclave-vault/conclave/transport/kind"
-	"github.com/conclave-vault/conclave/transport/transit"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -190,8 +190,8 @@ func (p *Plan) planKey(ctx context.Context, s *step) error {
 		return conflict("it is not exportable, and that cannot change: give the new key another name")
 	default:
 		s.Action, s.have = "update", &have
-		if want.Labels != nil && have.Labels[transit.DerivedLabel] == "true" && want.Labels[transit.DerivedLabel] != "true" {
-			p.Say("warning: without the label %s=true, Vault's API no longer demands a context for %s", transit.DerivedLabel, s.Name)
+		if want.Labels != nil && have.Labels[vaulttext.DerivedLabel] == "true" && want.Labels[vaulttext.DerivedLabel] != "true" {
+			p.Say("warning: without the label %s=true, Vault's API no longer demands a context for %s", vaulttext.DerivedLabel, s.Name)
 		}
 		if doubts := want.doubts(reply.GetKey()); doubts != "" {
 			if who, err := lookup.StrangerBehind(ctx, p.client, reply.GetKey()); err != nil {
