@@ -11,9 +11,10 @@ import (
 )
 
 // periodsFor returns how many periods an attempt may take. args is that of Invoke. A batch has one for each item. An import key has all
-// the time of its call, because a device may search for the primes of an RSA key for many seconds.
+// the time of its call, because a device may search for the primes of an RSA key for many seconds. So has an import, which may wait
+// for such a search, and whose import key would be spent by an attempt that is given up.
 func periodsFor(method string, args any) int {
-	if method == vaultpb.Keys_CreateImportKey_FullMethodName {
+	if method == vaultpb.Keys_CreateImportKey_FullMethodName || method == vaultpb.Keys_ImportKey_FullMethodName {
 		return math.MaxInt
 	}
 	batch, _ := args.(*vaultpb.BatchRequest)

@@ -62,7 +62,7 @@ type Config struct {
 	// Timeout bounds calls whose context has no deadline, all retries included. 0: DefaultTimeout.
 	Timeout time.Duration
 	// AttemptTimeout bounds one attempt on one node when there is another node to go to. 0: DefaultAttemptTimeout.
-	// While the node answers health checks, a batch gets that long for each item, and CreateImportKey gets the call's whole time.
+	// While the node answers health checks, a batch gets that long for each item, and each call of an import gets its whole time.
 	// For a write it doubles, up to eightfold, after each round in which several nodes ran out of time.
 	AttemptTimeout time.Duration
 	// Token is an index that another client has seen (Client.Token): every call is answered from a state that has applied it.

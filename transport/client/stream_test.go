@@ -149,6 +149,21 @@ func TestASlowImportKeyStaysWithANodeThatServes(t *testing.T) {
 	})
 }
 
+func TestASlowImportStaysWithANodeThatServes(t *testing.T) {
+	checkStaysWithANodeThatServes(t, func(api *client.Client) (string, error) {
+		_, err := api.ImportKey(t.Context(), &vaultpb.ImportKeyRequest{
+			Key: &vaultpb.CreateKeyRequest{Name: "imported", Algorithm: "aes-256-gcm"}, ImportKey: "n1/absent", Wrapped: []byte{1},
+		})
+		switch { // only the refusal shows which node has answered
+		case kind.Of(err) != kind.NotFound:
+			return "", err
+		case strings.Contains(err.Error(), "node n1, which holds"):
+			return "n2", nil
+		}
+		return "n1", nil
+	})
+}
+
 // checkStaysWithANodeThatServes has the first node take longer than one attempt. call returns the node that has answered.
 func checkStaysWithANodeThatServes(t *testing.T, call func(*client.Client) (string, error)) {
 	t.Helper()
