@@ -85,3 +85,23 @@ func TestARevocationByKRLEntries(t *testing.T) {
 		t.Errorf("the parts are %+v", parts)
 	}
 }
+
+func TestAnSSHCAStaysTrustedForWhatARestoreHasLost(t *testing.T) {
+	s := withSSHCAs(t, fsm.UnrecordedLevel)
+	late := issuingKey("late", fsm.IssuesSSH)
+	late.Material = ownMaterial("late")
+	s.must(late)
+	s.must(fsm.RotateKey{Name: "own", ID: fsm.KeyID(uuid("own")), Version: 2, Material: ownMaterial("own", 2)})
+	replaced := s.m.State().KeyRecord("own").ReplacedAt(1)
+	s.clock = s.clock.Add(aDay)
+	(&exchange{stage: s}).beginEpochKnowing(false)
+	s.must(deactivationOf("own"))
+	s.wantTrustedUntil("own", replaced.Add(fsm.DefaultCertificateLife))
+	lost := s.m.State().Cluster().Unaccounted
+	if got := s.m.State().KeyRecord("own").Versions[1].TrustedUntil; got != lost.Add(fsm.DefaultCertificateLife) {
+		t.Errorf("the version that issued at the restore is trusted until %s", got)
+	}
+	s.clock = lost.Add(fsm.DefaultCertificateLife + aDay)
+	s.must(deactivationOf("late"))
+	s.wantTrustedUntil("late", 0)
+}

@@ -210,11 +210,17 @@ func (x *exchange) reload() {
 // beginEpoch has the custodians recover the cluster, and say that no revocation was lost.
 func (x *exchange) beginEpoch() {
 	x.t.Helper()
+	x.beginEpochKnowing(true)
+}
+
+func (x *exchange) beginEpochKnowing(complete bool) {
+	x.t.Helper()
 	s := x.m.State()
 	next, _ := s.Roster()
 	next.Version, next.Previous, next.Signatures = next.Version+1, fsm.RosterHash(next), nil
+	next.Nodes = next.Nodes[:1]
 	c := fsm.BeginEpoch{
-		Epoch: s.Cluster().Epoch + 1, Base: s.Applied(), Size: s.Tree().Size, Root: s.Tree().Root, Complete: true, Reason: "fire",
+		Epoch: s.Cluster().Epoch + 1, Base: s.Applied(), Size: s.Tree().Size, Root: s.Tree().Root, Complete: complete, Reason: "fire",
 		Expires: x.clock.Add(time.Hour),
 	}
 	signatures := func(message []byte) (all []fsm.RosterSignature) {

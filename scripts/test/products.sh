@@ -58,7 +58,8 @@ part nginx "nginx serves renewed certificates, and zlint accepts what a CA issue
   install="jq" unpack="nginx"
 part jwt "go-oidc verifies the tokens that a cluster issues" package=interop/issuers tests="TestThePageOnJWTs"
 part ssh "OpenSSH accepts the certificates and the revocation list of a CA" \
-  package=interop/issuers tests="TestThePageOnSSHCertificates" install="$sshd_libraries" unpack="openssh-server:sshd"
+  package=interop/issuers tests="TestThePageOnSSHCertificates TestAnImportedSSHCAKeepsItsPast" \
+  install="$sshd_libraries" unpack="openssh-server:sshd"
 part gnutls "certtool accepts the valid certificates of a renewed CA, and refuses the revoked ones" \
   package=interop/issuers tests="TestGnuTLSJudgesARenewedCA" install="gnutls-bin:certtool"
 part rollover "OpenSSL, GnuTLS, Java, Mbed TLS, sshd, nginx, OpenVPN and PyJWT judge rightly while issuers replace their keys" \

@@ -165,7 +165,8 @@ func (s issuersServer) RevokeIssued(ctx context.Context, r *vaultpb.RevokeIssued
 	return as(ctx, func(c policy.Principal) (*vaultpb.IssuedReply, error) {
 		return issuedReply(s.vault.Issuers.Revoke(ctx, c, fsm.RequestID(r.GetRequestId()), issuer.Revocation{
 			Issuer: fsm.KeyName(r.GetName()), Serial: r.GetSerial(), Certificate: r.GetCertificate(), Cause: fsm.Cause(r.GetCause()), Reason: r.GetReason(),
-			ImportedVersion: fsm.Version(r.GetImportedVersion()), IgnoreExpired: r.GetIgnoreExpired(),
+			ImportedVersion: fsm.Version(r.GetImportedVersion()), IgnoreExpired: r.GetIgnoreExpired(), Hexadecimal: r.GetHexadecimal(),
+			KRL: r.GetKrl(),
 		}))
 	})
 }
@@ -255,7 +256,7 @@ func issuedToPB(c *fsm.Issued) *vaultpb.Issued {
 		return nil
 	}
 	return &vaultpb.Issued{
-		Serial: c.Serial, Issuer: string(c.Key), Version: uint32(c.Version), Template: c.Template, Names: c.Names,
+		Serial: c.Serial, Issuer: string(c.Key), Version: uint32(c.Version), Template: c.Template, Names: issuer.NamesOf(c),
 		IssuedAt: stamp(c.At), NotAfter: stamp(c.NotAfter), IssuedTo: string(c.By), RevokedAt: stamp(c.RevokedAt), Cause: string(c.Cause),
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-vault/conclave/transport/pipeline"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 	"github.com/conclave-vault/conclave/vault"
+	"github.com/conclave-vault/conclave/vault/issuer"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -216,6 +217,7 @@ func (s keysServer) ChangeKey(ctx context.Context, r *vaultpb.ChangeKeyRequest) 
 		reply, err := s.keyReply(k, index, err)
 		if err == nil {
 			reply.SamePrivateKey = s.vault.Keys.Twins(c, k)
+			reply.Warnings = issuer.StillTrusted(&k, s.vault.Control.State().Time())
 		}
 		return reply, err
 	})

@@ -5,6 +5,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -183,6 +184,7 @@ func (r authority) revoke(ctx context.Context) (any, error) {
 		return nil, invalid("serial_number must be a positive number in hexadecimal, such as 3f:a0:12")
 	}
 	order.IgnoreExpired = true // after an error, the Vault Secrets Operator issues another certificate and restarts the pods again
+	order.Hexadecimal = true
 	reply, err := r.issuers.RevokeIssued(ctx, order)
 	if reply.GetWarning() != "" {
 		r.warn("%s", reply.GetWarning())
@@ -209,11 +211,19 @@ func certificates(revoked bool) handler {
 		if err := (authority{r}).strict(); err != nil {
 			return nil, err
 		}
+		ca, err := r.issuers.GetIssuer(ctx, &vaultpb.GetIssuerRequest{Name: r.name, TemplatesOnly: true})
+		if err != nil {
+			return nil, err
+		}
 		var serials []string
 		for asked := (&vaultpb.ListIssuedRequest{Name: r.name, PageSize: 1000, Revoked: revoked}); len(serials) < maxListed; {
 			page, err := r.issuers.ListIssued(ctx, asked)
 			for _, c := range page.GetItems() {
-				serials = append(serials, colons(c.GetSerial()))
+				if ca.GetIssuer().GetIssues() != "ssh" {
+					serials = append(serials, colons(c.GetSerial()))
+				} else if n, err := strconv.ParseUint(c.GetSerial(), 10, 64); err == nil { // KRL entries have no number
+					serials = append(serials, colons(strconv.FormatUint(n, 16)))
+				}
 			}
 			if asked.PageToken = page.GetNextPageToken(); asked.GetPageToken() == "" {
 				return listing(serials, err)

@@ -6,6 +6,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/pem"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -66,5 +67,31 @@ func TestASerialFromBeforeTheImportIsRevoked(t *testing.T) {
 	}
 	if got := w.expect(200, "", "owner", "LIST", "pki/old/certs/revoked", ""); fmt.Sprint(got["keys"]) != "[12:34]" {
 		t.Errorf("the revoked certificates are %v", got)
+	}
+}
+
+func TestAnSSHSerialIsHexadecimal(t *testing.T) {
+	t.Parallel()
+	w := start(t)
+	public, err := x509.MarshalPKIXPublicKey(vaulttest.NewKey(t).Public())
+	w.must(nil, err)
+	const id = "00000000-0000-4000-8000-000000000001"
+	w.Propose(fsm.ImportKey{ImportKey: "n1/" + id, Key: fsm.CreateKey{
+		ID: id, Name: "old", Algorithm: string(hsm.ECDSAP256), Issues: fsm.IssuesSSH,
+		Material: fsm.Material{Generation: 1, PublicKey: public, Blob: []byte(id), MAC: make([]byte, 32)},
+	}})
+	issued := w.expect(200, "", "user", "PUT", "ssh/sign/staff", fmt.Sprintf(`{"public_key": %q}`, w.sshCA()))
+	for _, c := range []struct{ mount, serial string }{{"old", "10"}, {"ssh", fmt.Sprint(issued["serial_number"])}} {
+		got := w.expect(200, "", "owner", "PUT", c.mount+"/revoke", fmt.Sprintf(`{"serial_number": %q}`, c.serial))
+		if got["state"] != "revoked" {
+			t.Errorf("%s: the answer is %v", c.mount, got)
+		}
+		listed := w.expect(200, "", "owner", "LIST", c.mount+"/certs/revoked", "")
+		if strings.ReplaceAll(fmt.Sprint(listed["keys"]), ":", "") != "["+c.serial+"]" {
+			t.Errorf("%s: the revoked certificates are %v", c.mount, listed)
+		}
+	}
+	if w.Node("n1").Control.State().Issuers().Issued("old", "16") == nil {
+		t.Error("the serial number 0x10 is not revoked")
 	}
 }

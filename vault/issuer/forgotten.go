@@ -7,10 +7,10 @@ import (
 	"github.com/conclave-vault/conclave/vault/guard"
 )
 
-// forgotten decides what a serial number is that the state lacks. It returns either the imported version that may have issued it
+// forgotten decides what a normal serial number is that the state lacks. It returns either the imported version that may have issued it
 // before the import, or the warning for a certificate that has expired. In every other case it returns guard.ErrNotFound.
 func (k *Keeper) forgotten(i Issuer, serial string, now fsm.Time) (imported fsm.Version, expired string, _ error) {
-	wanted := fsm.Issued{Key: i.Key, Serial: formats[i.Record.Issues].serial(serial)}
+	wanted := fsm.Issued{Key: i.Key, Serial: serial}
 	logged, err := k.log.Mentions(i.State, fsm.ProvenSubject(wanted.ID()))
 	if err != nil {
 		return 0, "", err
@@ -20,7 +20,9 @@ func (k *Keeper) forgotten(i Issuer, serial string, now fsm.Time) (imported fsm.
 	}
 	notFound := fmt.Errorf("%w: %s has no record of issuing the serial number %.60q, so nothing was revoked: check the number, "+
 		"or if it is from before an import or a restore, revoke by the certificate itself", guard.ErrNotFound, i.Key, serial)
-	switch versions := i.importedInUse(now); {
+	switch versions, unrecorded := i.importedInUse(now), i.withUnrecorded(); {
+	case len(unrecorded) == 1 && unrecorded[0].Imported:
+		return unrecorded[0].Version, "", nil
 	case len(versions) == 1 && i.Record.Issues == fsm.IssuesX509:
 		if _, certified := i.Chain(versions[0]); certified {
 			return versions[0], "", nil

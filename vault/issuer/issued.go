@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -44,15 +45,20 @@ func (i Issuer) certificate(serial string) (Certificate, error) {
 		return Certificate{}, fmt.Errorf("%w: %s issues %s, which are not recorded individually and cannot be revoked",
 			guard.ErrWrongKey, i.Key, i.Record.Issues)
 	}
-	c := Certificate{Issued: i.State.Issuers().Issued(i.Key, f.serial(serial)), Index: i.State.Applied()}
-	if c.Issued == nil {
+	record := i.State.Issuers().Issued(i.Key, f.serial(i, serial))
+	if record == nil {
 		return Certificate{}, fmt.Errorf("%w: %s has issued no certificate with the serial number %.60q, or it has expired; see %s",
 			guard.ErrNotFound, i.Key, serial, suggest.Command("conclave ca certificates %s", i.Key))
 	}
+	return i.certificateOf(record), nil
+}
+
+func (i Issuer) certificateOf(record *fsm.Issued) Certificate {
+	c := Certificate{Issued: record, Index: i.State.Applied()}
 	if chain, _ := i.Chain(c.Version); c.Certificate != nil {
-		c.Text, c.Chain = f.text(c.Certificate), ChainPEM(chain)
+		c.Text, c.Chain = formats[i.Record.Issues].text(c.Certificate), ChainPEM(chain)
 	}
-	return c, nil
+	return c
 }
 
 // Certificate shows one that has not ended to whoever may read the issuer's key. It warns only if the certificate must be replaced, and holders go by that.
@@ -87,6 +93,14 @@ func (i Issuer) doubts(version fsm.Version) string {
 	return ""
 }
 
+// NamesOf returns the names in a certificate, or what a record of KRL entries revokes.
+func NamesOf(record *fsm.Issued) []string {
+	if record.KRL != nil {
+		return []string{record.KRL.Summary}
+	}
+	return record.Names
+}
+
 // Filter chooses certificates; the zero one, all that have not ended.
 type Filter struct {
 	Revoked    bool
@@ -109,7 +123,7 @@ func (k *Keeper) Certificates(ctx context.Context, c policy.Principal, name fsm.
 	named := func(n string) bool { return strings.Contains(strings.ToLower(n), part) || n == "ip:"+address }
 	for one := range i.State.Issuers().IssuedBy(name, after) {
 		if one.NotAfter.Before(now) || f.Revoked && !one.Revoked() || f.EndsWithin != 0 && one.NotAfter.After(now.Add(f.EndsWithin)) ||
-			f.Named != "" && !slices.ContainsFunc(one.Names, named) {
+			f.Named != "" && !slices.ContainsFunc(NamesOf(one), named) {
 			continue
 		}
 		if len(page) == size {
@@ -131,6 +145,30 @@ type Revocation struct {
 	// IgnoreExpired answers with a warning instead of an error if the certificate has expired. It also finds ImportedVersion for a
 	// serial number without a record: see Keeper.forgotten.
 	IgnoreExpired bool
+	// Hexadecimal makes the Serial of an SSH certificate hexadecimal even if it has only decimal digits.
+	Hexadecimal bool
+	// KRL is a list that an SSH CA had before its import. It is given instead of Serial or Certificate.
+	KRL []byte
+}
+
+// serial returns Serial in the form that the state has.
+func (r Revocation) serial(i Issuer) string {
+	switch f := formats[i.Record.Issues]; {
+	case f.serial == nil:
+		return r.Serial
+	case r.Hexadecimal && i.Record.Issues == fsm.IssuesSSH && len(r.Serial) <= hexDigits: // a longer one is decimal, or has colons
+		return f.serial(i, "0x"+r.Serial)
+	default:
+		return f.serial(i, r.Serial)
+	}
+}
+
+// revocationOf is the command that revokes a record. An empty cause is unspecified.
+func revocationOf(one *fsm.Issued, cause fsm.Cause, reason string) fsm.RevokeIssued {
+	return fsm.RevokeIssued{
+		Key: one.Key, Version: one.Version, Serial: one.Serial, NotAfter: one.NotAfter, Subject: one.Subject, KRL: one.KRL,
+		Cause: cmp.Or(cause, "unspecified"), Reason: reason,
+	}
 }
 
 // These errors make settled ask the leader too: this node may not have heard of a new certificate yet.
@@ -149,8 +187,12 @@ func (i Issuer) expired(target fsm.Issued) Certificate {
 	return Certificate{Index: i.State.Applied(), Warning: warning}
 }
 
-// isSerial accepts what hexSerial makes of a positive number.
-func isSerial(digits string) bool {
+// isSerial reports whether the issuer's certificates can have a serial number, which is in the form that the state has.
+func (i Issuer) isSerial(digits string) bool {
+	if i.Record.Issues == fsm.IssuesSSH {
+		_, err := strconv.ParseUint(digits, 10, 64)
+		return err == nil
+	}
 	return digits != "" && strings.Trim(digits, "0123456789abcdef") == ""
 }
 
@@ -162,32 +204,74 @@ func (r Revocation) target(i Issuer) (fsm.Issued, error) {
 	if read := formats[i.Record.Issues].read; r.Certificate != "" && read != nil {
 		return read(i, r.Certificate)
 	}
-	found, err := i.certificate(r.Serial)
-	if err != nil && r.ImportedVersion != 0 {
-		return i.unrecorded(r.ImportedVersion, hexSerial(r.Serial))
-	} else if err != nil {
+	serial := r.Serial // an error repeats what the caller wrote
+	if i.Record.Issues == fsm.IssuesSSH {
+		serial = r.serial(i)
+	}
+	found, err := i.certificate(serial)
+	switch {
+	case r.ImportedVersion != 0 && (err != nil || (found.Certificate == nil && found.Version != r.ImportedVersion)):
+		return i.unrecorded(r.ImportedVersion, r.serial(i))
+	case err != nil:
 		return fsm.Issued{}, err
 	}
 	return *found.Issued, nil
 }
 
-// unrecorded stands for a certificate that a version issued before its import. Its expiry is unknown, so it counts as that of the CA.
+// unrecorded stands for a certificate that a version issued before its import. Its expiry is unknown, so it counts as that of the CA's
+// certificate, which an SSH CA does not have.
 func (i Issuer) unrecorded(version fsm.Version, serial string) (fsm.Issued, error) {
 	v, _ := i.Record.Version(version)
 	chain, has := i.Chain(version)
+	end, form := chain.NotAfter, "positive, and in hexadecimal"
+	if i.Record.Issues == fsm.IssuesSSH {
+		has, end, form = true, fsm.Never, "of 64 bits, in decimal or after 0x in hexadecimal"
+	}
 	if !has || !v.Imported {
-		return fsm.Issued{}, invalid("version %d of %s is not an imported X.509 CA, so the cluster has a record of all that it issued",
+		return fsm.Issued{}, invalid("version %d of %s is not an imported CA, so the cluster has a record of all that it issued",
 			version, i.Key)
 	}
-	if !isSerial(serial) {
-		return fsm.Issued{}, invalid("a serial number must be positive, and in hexadecimal")
+	if !i.isSerial(serial) {
+		return fsm.Issued{}, invalid("a serial number must be %s", form)
 	}
 	// Its public key is unknown too. The stand-in equals that of no other certificate, so a key compromise revokes only this one.
-	return fsm.Issued{Key: i.Key, Version: version, Serial: serial, NotAfter: chain.NotAfter, Subject: sha256.Sum256([]byte(serial))}, nil
+	return fsm.Issued{Key: i.Key, Version: version, Serial: serial, NotAfter: end, Subject: sha256.Sum256([]byte(serial))}, nil
+}
+
+// recordFor returns the record whose revocation puts an unexpired certificate on its version's list. A CA need not have given unique
+// serial numbers before its import.
+func (k *Keeper) recordFor(ctx context.Context, i Issuer, r Revocation, target fsm.Issued) (fsm.Issued, error) {
+	isSSH := i.Record.Issues == fsm.IssuesSSH
+	if isSSH && target.Serial == "0" {
+		return k.byKeyID(ctx, i, target, r.Certificate)
+	}
+	// Another certificate's record does not do if it is on another version's list, or leaves the list sooner. Leading zeros give the same
+	// number a record of its own.
+	had := i.State.Issuers().Issued(i.Key, target.Serial)
+	for had != nil && (had.Version != target.Version || (had.Certificate == nil && had.NotAfter.Before(target.NotAfter))) {
+		target.Serial = "0" + target.Serial
+		had = i.State.Issuers().Issued(i.Key, target.Serial)
+	}
+	if v, _ := i.Record.Version(target.Version); isSSH && v.Imported && (had == nil || had.Certificate == nil) {
+		target.NotAfter = fsm.Never // a renewal with the same number may last longer
+	}
+	return target, nil
+}
+
+// heldWarning says that no revocation reaches servers while the CA is held. It is empty if the CA is not.
+func (i Issuer) heldWarning() string {
+	if i.notHeld() == nil {
+		return ""
+	}
+	return fmt.Sprintf("%s is held since a restore, so no server will learn of the revocation until the key is released; "+
+		"to have all of its certificates refused, suspend it", i.Key)
 }
 
 // Revoke returns when every node says that the certificate is revoked. It needs no master. Whoever asked for a certificate can revoke it; others need the right.
 func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestID, r Revocation) (Certificate, error) {
+	if len(r.KRL) > 0 {
+		return k.importKRL(ctx, c, r)
+	}
 	var i Issuer
 	var target fsm.Issued
 	var denied error // the right to revoke those of others
@@ -206,7 +290,7 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 			switch {
 			case err == nil && target.NotAfter.Time().Before(k.now(ctx)):
 				return errExpired
-			case errors.Is(err, guard.ErrNotFound) && isSerial(hexSerial(r.Serial)):
+			case errors.Is(err, guard.ErrNotFound) && i.isSerial(r.serial(i)):
 				return errUnknownSerial
 			}
 		}
@@ -218,10 +302,10 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 	var assumed string
 	if errors.Is(err, errUnknownSerial) {
 		var expired string
-		if r.ImportedVersion, expired, err = k.forgotten(i, r.Serial, fsm.TimeOf(k.now(ctx))); r.ImportedVersion == 0 {
+		if r.ImportedVersion, expired, err = k.forgotten(i, r.serial(i), fsm.TimeOf(k.now(ctx))); r.ImportedVersion == 0 {
 			return Certificate{Index: i.State.Applied(), Warning: expired}, err
 		}
-		target, err = i.unrecorded(r.ImportedVersion, hexSerial(r.Serial))
+		target, err = i.unrecorded(r.ImportedVersion, r.serial(i))
 		err = cmp.Or(denied, err)
 		assumed = fmt.Sprintf("%s has no record of the serial number %s, and has revoked it as one that version %d issued before its import",
 			i.Key, target.Serial, r.ImportedVersion)
@@ -236,8 +320,11 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 		return Certificate{}, invalid("the certificate expired on %s and needs no revocation; a renewal may have the same key: see %s",
 			end.Format(time.RFC3339), suggest.Command("conclave ca certificates %s", i.Key))
 	}
+	if target, err = k.recordFor(ctx, i, r, target); err != nil {
+		return Certificate{}, err
+	}
 	order := func(one *fsm.Issued) fsm.Command {
-		cmd := fsm.RevokeIssued{Key: i.Key, Version: one.Version, Serial: one.Serial, NotAfter: one.NotAfter, Subject: one.Subject, Cause: cmp.Or(r.Cause, "unspecified"), Reason: r.Reason}
+		cmd := revocationOf(one, r.Cause, r.Reason)
 		if denied != nil {
 			return fsm.WithdrawIssued(cmd)
 		}
@@ -246,10 +333,11 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 	if i, err = k.change(ctx, c, id, i.Key, order(&target)); err != nil {
 		return Certificate{}, err
 	}
-	done, err := i.certificate(target.Serial)
-	if err != nil {
-		return Certificate{}, err
+	record := i.State.Issuers().Issued(i.Key, target.Serial)
+	if record == nil { // the answer to a request of long ago was repeated
+		return i.expired(target), nil
 	}
+	done := i.certificateOf(record)
 	// The key is banned by now, so no more come. Each has an entry of its own, which a restore can repeat.
 	more, holder := 0, done.Withdrawer // if there is one, the theft is only his word, whoever revokes now
 	if denied != nil {
@@ -268,9 +356,8 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 	if i.Record.Issues == fsm.IssuesX509 && !signsStatus(i.State, done.Issued) {
 		done.Warning = fmt.Sprintf("version %d of %s currently signs nothing, so no verifier will learn of the revocation; "+
 			"if that does not change, %s", done.Version, i.Key, endAbove)
-	} else if i.notHeld() != nil {
-		done.Warning = fmt.Sprintf("%s is held since a restore, so no server will learn of the revocation until the key is released; "+
-			"to have all of its certificates refused, suspend it", i.Key)
+	} else if held := i.heldWarning(); held != "" {
+		done.Warning = held
 	} else if more > 0 {
 		done.Warning = fmt.Sprintf("other certificates for the same key were also revoked: %d", more)
 	}
@@ -279,8 +366,18 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 			return Certificate{}, err
 		}
 	}
+	var unrecorded string
+	switch {
+	case denied != nil: // a holder's word reaches only their own certificates
+	case i.Record.Issues == fsm.IssuesSSH:
+		if unrecorded, err = k.finishSSH(ctx, c, i, r, done.Issued); err != nil {
+			return Certificate{}, err
+		}
+	case r.Cause == fsm.CauseKeyCompromise && len(i.importedInUse(fsm.TimeOf(k.now(ctx)))) > 0:
+		unrecorded = "a CRL cannot name a key, so also revoke any other certificate that this key got before the CA's import"
+	}
 	authority, remaining := i.revokedAuthority(c, r, done.Issued, fsm.TimeOf(k.now(ctx)))
 	done.Authority = authority
-	done.Warning = sentence(assumed, done.Warning, i.revokedInVain(done.Issued), remaining)
+	done.Warning = sentence(assumed, done.Warning, unrecorded, i.revokedInVain(done.Issued), remaining)
 	return done, nil
 }

@@ -47,15 +47,20 @@ type format struct {
 	// read is what a certificate says of itself, if a version of the issuer has signed it; nil where nothing is revoked.
 	read func(i Issuer, certificate string) (fsm.Issued, error)
 	// serial is the form of the state, of a serial number as people write it; text is the form of people, of a certificate as the state has it.
-	serial    func(string) string
+	serial    func(Issuer, string) string
 	text      func([]byte) string
 	published func(k *Keeper, ctx context.Context, i Issuer, file string, query []byte) (Document, error)
 }
 
 var formats = map[fsm.Issues]format{
-	fsm.IssuesX509: {life: 30 * 24 * time.Hour, template: checkX509Template, read: readX509, serial: hexSerial, text: certificatePEM, published: (*Keeper).publishedX509},
-	fsm.IssuesSSH:  {life: 8 * time.Hour, template: checkSSHTemplate, read: readSSH, serial: strings.TrimSpace, text: sshLine, published: (*Keeper).publishedSSH},
-	fsm.IssuesJWT:  {life: 15 * time.Minute, template: checkJWTTemplate, published: (*Keeper).publishedJWT},
+	fsm.IssuesX509: {
+		life: 30 * 24 * time.Hour, template: checkX509Template, read: readX509, text: certificatePEM, published: (*Keeper).publishedX509,
+		serial: func(_ Issuer, text string) string { return hexSerial(text) },
+	},
+	fsm.IssuesSSH: {
+		life: 8 * time.Hour, template: checkSSHTemplate, read: readSSH, text: sshLine, published: (*Keeper).publishedSSH, serial: sshSerial,
+	},
+	fsm.IssuesJWT: {life: 15 * time.Minute, template: checkJWTTemplate, published: (*Keeper).publishedJWT},
 }
 
 // Issuer is a key that issues, as one state has it.

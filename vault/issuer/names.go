@@ -68,6 +68,10 @@ func normalHost(value string) (string, error) {
 	if strings.HasPrefix(value, "*") {
 		return "", fmt.Errorf("%.80q is not the name of a single host", value)
 	}
+	// ssh compares a principal with the name that the user types, in lower case. That name may have an underscore or a final dot.
+	if _, err := certname.DNS(strings.ReplaceAll(strings.TrimSuffix(value, "."), "_", "x")); err == nil && isASCII(value) {
+		return certname.LowerASCII(value), nil
+	}
 	return certname.DNS(value)
 }
 
@@ -158,11 +162,11 @@ func placeOf(who fsm.Who) (role, own string) {
 	return string(fsm.RoleUser), string(who)
 }
 
-// fill puts the caller's name into a text. It fails if a placeholder is another's, or the name could end a string of JSON.
+// fill puts the caller's name into a text. It fails if a placeholder is another's, or the name could end a string of a token's JSON.
 func (j job) fill(text string) (_ string, filled bool) {
 	role, own := placeOf(fsm.WhoOf(j.caller.ID))
 	for _, found := range placeholder.FindAllString(text, -1) {
-		if found != "{"+role+"}" || strings.ContainsAny(own, `"\`) {
+		if found != "{"+role+"}" || (strings.ContainsAny(own, `"\`) && j.Record.Issues != fsm.IssuesSSH) {
 			return "", false
 		}
 	}

@@ -9,34 +9,47 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"golang.org/x/crypto/ssh"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/internal/lazyregexp"
+	"github.com/conclave-vault/conclave/internal/krl"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/internal/textfile"
+	"github.com/conclave-vault/conclave/vault/guard"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
 // maxSSHLine bounds a public key or a certificate as files have it.
 const maxSSHLine = 64 << 10
 
-var (
-	sshExtensions = []string{"permit-pty", "permit-port-forwarding", "permit-agent-forwarding", "permit-X11-forwarding", "permit-user-rc", "no-touch-required"}
-	// account has no comma and no wildcard, which some releases of sshd take for a list or a pattern.
-	account = lazyregexp.New(`^[A-Za-z0-9_][A-Za-z0-9._@+-]{0,127}$`)
+const (
+	// lowestSerial and 62 random bits make a serial number. It is never 0, which no KRL can name, and always has the same length.
+	lowestSerial = 1 << 62
+	// serialTries is enough to miss the ranges of an imported KRL, unless they cover most serial numbers.
+	serialTries = 16
+	// maxAccount is the length of a login name on Linux.
+	maxAccount = 255
 )
 
+var sshExtensions = []string{
+	"permit-pty", "permit-port-forwarding", "permit-agent-forwarding", "permit-X11-forwarding", "permit-user-rc", "no-touch-required",
+}
+
+// normalAccount accepts any name that people can read, as OpenSSH does. The exceptions are what some releases of sshd take for a list or a
+// pattern.
 func normalAccount(value string) (string, error) {
-	if !account.MatchString(value) {
-		return "", fmt.Errorf("%.80q is not a valid account name: use up to 128 letters, digits and ._@+-", value)
+	readable := utf8.ValidString(value) && value == strings.TrimSpace(value) &&
+		!strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) })
+	if value == "" || len(value) > maxAccount || !readable || strings.ContainsAny(value, ",*?") || value[0] == '!' {
+		return "", fmt.Errorf("%.80q is not a valid account name: use up to %d bytes of printable text, without a comma, a wildcard or a "+
+			"leading !", value, maxAccount)
 	}
 	return value, nil
 }
@@ -91,18 +104,18 @@ func permissionsOf(t fsm.Template) (ssh.Permissions, error) {
 	return p, nil
 }
 
-// readSSHLine parses exactly one line. The library would skip those that it cannot read.
-func readSSHLine(text string) (ssh.PublicKey, error) {
+// readSSHLine parses exactly one line, and also returns it in OpenSSH's form. The library would skip lines that it cannot read.
+func readSSHLine(text string) (ssh.PublicKey, string, error) {
 	line, err := textfile.OpenSSHLine([]byte(text))
 	if err != nil {
-		return nil, invalid("%w", err)
+		return nil, "", invalid("%w", err)
 	}
 	if text = strings.TrimSpace(string(line)); len(text) <= maxSSHLine && !strings.ContainsAny(text, "\r\n") {
 		if key, _, options, _, err := ssh.ParseAuthorizedKey([]byte(text)); err == nil && len(options) == 0 {
-			return key, nil
+			return key, text, nil
 		}
 	}
-	return nil, invalid("this is not an OpenSSH public key or certificate: give one line, as in id_ed25519.pub")
+	return nil, "", invalid("this is not an OpenSSH public key or certificate: give one line, as in id_ed25519.pub")
 }
 
 func isFIDO(key ssh.PublicKey) bool {
@@ -111,7 +124,7 @@ func isFIDO(key ssh.PublicKey) bool {
 
 // readSSHKey accepts a public key that may be in a certificate.
 func readSSHKey(text string) (ssh.PublicKey, error) {
-	key, err := readSSHLine(text)
+	key, _, err := readSSHLine(text)
 	if err != nil || isFIDO(key) {
 		return key, err
 	}
@@ -171,8 +184,42 @@ func (k *Keeper) IssueSSH(ctx context.Context, c policy.Principal, id fsm.Reques
 			j.template.Name)
 	}
 	draft := fsm.Issued{Key: j.Key, Version: j.Record.Primary, Template: j.template.Name, Names: names, NotAfter: fsm.TimeOf(j.now.Add(j.life)), Subject: sha256.Sum256(next.Key.Marshal())}
-	return k.record(ctx, c, id, []any{o, publicKey}, draft, func(draft *fsm.Issued) error { return k.certifySSH(ctx, j, next, draft) },
+	sign := func(draft *fsm.Issued) error { return k.certifySSH(ctx, j, next, draft) }
+	issued, err := k.record(ctx, c, id, []any{o, publicKey}, draft, sign,
 		func(signed fsm.Issued) fsm.Command { return fsm.Issue{Issued: signed, Template: j.template.Revision} })
+	if who := string(fsm.WhoOf(c.ID)); err == nil && next.KeyId != who {
+		issued.Warning = fmt.Sprintf("the certificate has the key ID %q, because the KRL of %s revokes %q", next.KeyId, j.Key, who)
+	}
+	return issued, err
+}
+
+// identify gives a certificate its serial number, and another key ID if its own is revoked. Servers must not refuse a new certificate for
+// a revocation that was meant for one from before the import.
+func (j job) identify(next *ssh.Certificate, version fsm.Version) error {
+	revoked, err := j.revokedByKRL()
+	if err != nil {
+		return err
+	}
+	if revoked.RevokesKey(next.Key) {
+		return fmt.Errorf("%w: the KRL of %s revokes this public key: generate another key", guard.ErrKeyState, j.Key)
+	}
+	v, _ := j.Record.Version(version)
+	ca := sshKeyOf(v)
+	if ca == nil {
+		return fmt.Errorf("%w: %s version %d is %s and cannot sign", guard.ErrKeyState, j.Key, version, v.State)
+	}
+	for n, who := 2, next.KeyId; revoked.RevokesKeyID(ca, next.KeyId); n++ {
+		next.KeyId = fmt.Sprintf("%s#%d", who, n)
+	}
+	for range serialTries {
+		var random [8]byte
+		rand.Read(random[:])
+		if next.Serial = binary.BigEndian.Uint64(random[:])>>2 | lowestSerial; !revoked.RevokesSerial(ca, next.Serial) {
+			return nil
+		}
+	}
+	return fmt.Errorf("%w: an imported KRL revokes the serial numbers that version %d of %s would give: run %s", guard.ErrKeyState,
+		version, j.Key, suggest.Command("conclave key rotate %s", j.Key))
 }
 
 // certifySSH has a certificate signed, and puts it into the draft.
@@ -182,6 +229,9 @@ func (k *Keeper) certifySSH(ctx context.Context, j job, next *ssh.Certificate, d
 		spki, _ = x509.MarshalPKIXPublicKey(plain.CryptoPublicKey()) // it knows every kind that readSSHKey accepts
 	}
 	if err := j.admits(draft, spki, j.caller); err != nil {
+		return err
+	}
+	if err := j.identify(next, draft.Version); err != nil {
 		return err
 	}
 	key, err := k.signer(ctx, j.Issuer, j.use(draft.Version, draft.Names, next.Key.Marshal()))
@@ -195,9 +245,6 @@ func (k *Keeper) certifySSH(ctx context.Context, j job, next *ssh.Certificate, d
 	if err != nil {
 		return key.failed(err)
 	}
-	var serial [8]byte // 62 random bits; never 0, which no KRL can name, and of one length
-	rand.Read(serial[:])
-	next.Serial = binary.BigEndian.Uint64(serial[:])>>2 | 1<<62
 	if err := next.SignCert(rand.Reader, by); err != nil {
 		return key.failed(err)
 	}
@@ -222,45 +269,6 @@ func sshKeyOf(v fsm.KeyVersion) ssh.PublicKey {
 	return key
 }
 
-func readSSH(i Issuer, text string) (fsm.Issued, error) {
-	key, err := readSSHLine(text)
-	if err != nil {
-		return fsm.Issued{}, err
-	}
-	c, is := key.(*ssh.Certificate)
-	if !is {
-		return fsm.Issued{}, invalid("this is a public key; give its certificate, such as id_ed25519-cert.pub")
-	}
-	at := slices.IndexFunc(i.Record.Versions, func(v fsm.KeyVersion) bool {
-		own := sshKeyOf(v)
-		return own != nil && bytes.Equal(own.Marshal(), c.SignatureKey.Marshal())
-	})
-	// The library verifies a signature only together with all else, so it is told what the certificate says.
-	checker := ssh.CertChecker{SupportedCriticalOptions: slices.Collect(maps.Keys(c.CriticalOptions)), Clock: func() time.Time { return time.Unix(int64(c.ValidAfter), 0) }}
-	if at < 0 || len(c.ValidPrincipals) == 0 || checker.CheckCert(c.ValidPrincipals[0], c) != nil {
-		return fsm.Issued{}, invalid("%s did not sign this certificate; it names the CA %s", i.Key, ssh.FingerprintSHA256(c.SignatureKey))
-	}
-	return fsm.Issued{
-		Key: i.Key, Version: i.Record.Versions[at].Version, Serial: strconv.FormatUint(c.Serial, 10), NotAfter: fsm.TimeOf(time.Unix(int64(c.ValidBefore), 0)), Subject: sha256.Sum256(c.Key.Marshal()),
-	}, nil
-}
-
-// Numbers of OpenSSH's PROTOCOL.krl.
-const (
-	krlMagic        = 0x5353484b524c0a00 // "SSHKRL\n\0"
-	krlFormat       = 1
-	krlCertificates = 1
-	krlKeys         = 2
-	krlSerials      = 0x20 // within krlCertificates
-)
-
-func krlSection(kind byte, data []byte) []byte {
-	return ssh.Marshal(struct {
-		Kind byte
-		Data []byte
-	}{kind, data})
-}
-
 // publishedSSH makes the files of sshd and ssh. The KRL revokes each version that the other two lack, so it alone brings all bad news.
 func (k *Keeper) publishedSSH(ctx context.Context, i Issuer, file string, _ []byte) (Document, error) {
 	prefix, isText := map[string]string{"-/ca.pub": "", "-/known_hosts": "@cert-authority * "}[file]
@@ -270,37 +278,33 @@ func (k *Keeper) publishedSSH(ctx context.Context, i Issuer, file string, _ []by
 	if err := i.notHeld(); err != nil {
 		return Document{}, err
 	}
-	now, needed, serials := fsm.TimeOf(k.now(ctx)), map[fsm.Version]bool{}, map[fsm.Version][]byte{}
+	now, needed, serials := fsm.TimeOf(k.now(ctx)), map[fsm.Version]bool{}, map[fsm.Version][]uint64{}
+	list := krl.Header(i.Revocations, max(i.RevokedAt, i.Record.CreatedAt).Time(), string(i.Key))
 	for c := range i.State.Issuers().IssuedBy(i.Key, "") {
-		if !c.Revoked() {
+		switch serial, err := strconv.ParseUint(c.Serial, 10, 64); {
+		case !c.Revoked():
 			needed[c.Version] = needed[c.Version] || c.NotAfter.After(now)
-		} else if serial, err := strconv.ParseUint(c.Serial, 10, 64); err == nil && serial != 0 { // with 0 sshd would refuse the list, and so everybody
-			serials[c.Version] = binary.BigEndian.AppendUint64(serials[c.Version], serial)
+		case c.KRL != nil:
+			list = append(list, c.KRL.Sections...)
+		case err == nil && serial != 0: // with 0 sshd would refuse the list, and so everybody: see serialZeroWarnings
+			serials[c.Version] = append(serials[c.Version], serial)
 		}
 	}
 	var lines []byte
-	krl := ssh.Marshal(struct {
-		Magic                     uint64
-		Format                    uint32
-		Version, Generated, Flags uint64
-		Reserved, Comment         string
-	}{Magic: krlMagic, Format: krlFormat, Version: i.Revocations, Generated: uint64(max(i.RevokedAt, i.Record.CreatedAt).Time().Unix()), Comment: string(i.Key)})
+	var entries []krl.Entry
 	for _, v := range i.Record.Versions {
 		key := sshKeyOf(v)
 		switch {
 		case key == nil:
-		case !i.vouchesFor(v, needed[v.Version]):
-			krl = append(krl, krlSection(krlKeys, ssh.Marshal(struct{ Key []byte }{key.Marshal()}))...)
+		case !i.vouchesFor(v, needed[v.Version] || v.TrustedUntil.After(now)):
+			entries = append(entries, krl.OfKey(key))
 		default:
 			lines = fmt.Appendf(lines, "%s%s %s@%d\n", prefix, bytes.TrimSpace(ssh.MarshalAuthorizedKey(key)), i.Key, v.Version)
-			if revoked := serials[v.Version]; revoked != nil {
-				authority := ssh.Marshal(struct{ Key, Reserved []byte }{Key: key.Marshal()})
-				krl = append(krl, krlSection(krlCertificates, append(authority, krlSection(krlSerials, revoked)...))...)
-			}
+			entries = append(entries, krl.OfSerials(key, serials[v.Version]...)...)
 		}
 	}
 	if isText {
 		return Document{ContentType: "text/plain; charset=utf-8", Body: lines}, nil
 	}
-	return Document{ContentType: "application/octet-stream", Body: krl}, nil
+	return Document{ContentType: "application/octet-stream", Body: append(list, krl.Sections(entries...)...)}, nil
 }

@@ -30,8 +30,10 @@ type signingWorld struct {
 	bob, eve policy.Principal
 }
 
-func startSigning(t testing.TB) signingWorld {
-	c := vaulttest.Start(t)
+func startSigning(t testing.TB) signingWorld { return startSigningAt(t, fsm.FeatureLevel) }
+
+func startSigningAt(t testing.TB, level uint32) signingWorld {
+	c := vaulttest.StartAtLevel(t, level)
 	w := signingWorld{c, c.Node("n1"), t, c.Client(fsm.RoleUser, "bob"), c.Client(fsm.RoleUser, "eve")}
 	for _, who := range []fsm.Who{"bob", "eve"} {
 		c.Propose(fsm.ChangeGrants{Add: []fsm.Grant{{Rule: fsm.Rule{Who: who, Actions: []string{string(fsm.OpIssue)}, Scope: "ca", Context: []fsm.Label{{Name: fsm.TemplateContext, Value: "t"}}}}}})

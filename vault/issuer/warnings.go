@@ -42,6 +42,7 @@ func (i Issuer) Warnings() (byVersion map[fsm.Version]string, urgent []string) {
 	urgent = append(urgent, i.replacementWarnings()...)
 	urgent = append(urgent, i.strayWarnings()...)
 	urgent = append(urgent, i.unpublishedParents()...)
+	urgent = append(urgent, i.serialZeroWarnings()...)
 	var ended endings
 	for one := range issuers.IssuedBy(i.Key, "") {
 		ended.note(one, i.State.Time())

@@ -361,7 +361,11 @@ func readPEM(text string) (all []*x509.Certificate, err error) {
 
 // hexSerial also takes what openssl and Vault print: capitals, colons, dashes.
 func hexSerial(text string) string {
-	return strings.TrimLeft(strings.ToLower(strings.NewReplacer(":", "", "-", "").Replace(text)), "0")
+	digits := strings.ToLower(strings.NewReplacer(":", "", "-", "").Replace(text))
+	if significant := strings.TrimLeft(digits, "0"); significant != "" || digits == "" {
+		return significant
+	}
+	return "0" // RFC 5280 forbids it, but OpenSSL signs and accepts it
 }
 
 func readX509(i Issuer, text string) (fsm.Issued, error) {

@@ -2,6 +2,7 @@ package plain
 
 import (
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -96,6 +97,8 @@ func ShortFromNow(d time.Duration) string {
 	switch {
 	case d.Abs() < time.Second:
 		return "now"
+	case d == math.MaxInt64: // the year 9999, which stands for no end, is further ahead than a duration can say
+		return "never"
 	case d > 0:
 		return "in " + ShortRoughly(d)
 	}

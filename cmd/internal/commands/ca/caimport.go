@@ -35,6 +35,7 @@ type existingCA struct {
 	signer  crypto.Signer
 	chain   []*x509.Certificate
 	revoked []x509.RevocationListEntry
+	krl     EarlierKRL
 }
 
 func caImport(e *cli.Env) *cobra.Command {
@@ -53,11 +54,11 @@ func caImport(e *cli.Env) *cobra.Command {
 		"before the key is stored. If the command stops, for example because it needs approval, run it again to continue."
 	c.Example = "  conclave ca import pki/old --plain-file old.p12 --crl old.crl\n" +
 		"  conclave ca import pki/plant --plain-file plant.key --chain plant-chain.pem --crl none\n" +
-		"  conclave ca import ssh/users --issues ssh --plain-file user_ca"
+		"  conclave ca import ssh/users --issues ssh --plain-file user_ca --crl revoked.krl"
 	s := c.Flags()
 	s.StringVar(&ca.keyFile, "plain-file", "", "`file` with the CA's private key: PEM, DER, PKCS #12, JWK or OpenSSH; - is stdin")
 	s.StringVar(&ca.chainFile, "chain", "", "`file` with the CA's certificate and its chain up to the root, if --plain-file lacks any of them")
-	s.StringVar(&ca.crlFile, "crl", "", "`file` with the CA's latest CRL, whose certificates stay revoked, or none; required for X.509")
+	s.StringVar(&ca.crlFile, "crl", "", "`file` with the CA's latest CRL or KRL, whose entries stay revoked, or none; required")
 	s.StringVar(&ca.key.Issues, "issues", "x509", "what the CA issues: x509 or ssh")
 	s.StringVar(&ca.key.Class, "class", "", "class of the CA's key; a hardware-only class needs the custodians' approval (default: standard)")
 	s.StringVar(&ca.origin, "publish", "", "`address` at which verifiers reach conclave ca serve, or the nodes: http://pki.example.com")
@@ -76,8 +77,8 @@ func (ca *existingCA) read(e *cli.Env) error {
 	switch {
 	case issues != fsm.IssuesX509 && issues != fsm.IssuesSSH:
 		return cli.BadArgument("only a CA for x509 or ssh can be imported", "")
-	case issues == fsm.IssuesSSH && (ca.chainFile != "" || (ca.crlFile != "" && ca.crlFile != noCRL)):
-		return cli.BadArgument("--chain and --crl are for X.509 only", "")
+	case issues == fsm.IssuesSSH && ca.chainFile != "":
+		return cli.BadArgument("--chain is for X.509 only", "")
 	case ca.keyFile == cli.StandardStream && cli.IsTerminal(e.Deps.Stdin):
 		return cli.BadArgument("a terminal would show the key as it is typed", "name its file, or pipe it into this command")
 	}
@@ -103,7 +104,10 @@ func (ca *existingCA) read(e *cli.Env) error {
 		return cli.BadArgument(err.Error(), "")
 	}
 	if issues == fsm.IssuesSSH {
-		return nil
+		if ca.krl, err = ReadEarlierKRL(e, ca.crlFile); err != nil {
+			return err
+		}
+		return ca.krl.checkSpares(ca.signer.Public())
 	}
 	if err := ca.readChain(e, plain); err != nil {
 		return err
@@ -173,12 +177,18 @@ func (ca *existingCA) bring(ctx context.Context, e *cli.Env, c *client.Client) e
 	if _, err := c.CheckIssuer(ctx, plan); err != nil {
 		return err
 	}
+	if err := ca.krl.CheckLevel(ctx, c); err != nil {
+		return err
+	}
 	if err := ca.importKey(ctx, e, c); err != nil {
 		return err
 	}
 	reply, err := c.SetIssuer(ctx, &vaultpb.SetIssuerRequest{Name: name, Chain: chain})
 	if err == nil {
 		err = earlierCRL{version: 1, revoked: ca.revoked}.revokeAgain(ctx, e, c, name)
+	}
+	if err == nil {
+		err = ca.krl.RevokeAgain(ctx, e, c, name, "")
 	}
 	if err == nil && address != "" {
 		reply, err = c.SetIssuer(ctx, &vaultpb.SetIssuerRequest{Name: name, Url: &address})

@@ -56,7 +56,7 @@ func readCRL(e *cli.Env, file string, ca *x509.Certificate) ([]x509.RevocationLi
 		}
 	}
 	for _, entry := range list.RevokedCertificateEntries {
-		if entry.SerialNumber.Sign() <= 0 || entry.SerialNumber.BitLen() > 160 {
+		if entry.SerialNumber.Sign() < 0 || entry.SerialNumber.BitLen() > 160 {
 			return nil, cli.BadArgument(fmt.Sprintf("%s has the serial number %.60s, which RFC 5280 does not allow", file,
 				entry.SerialNumber.Text(16)), "")
 		}
@@ -121,7 +121,8 @@ func (crl earlierCRL) revokeAgain(ctx context.Context, e *cli.Env, c *client.Cli
 	}
 	for _, entry := range crl.revoked {
 		serial := entry.SerialNumber.Text(16)
-		if had, _ := c.GetIssued(ctx, &vaultpb.GetIssuedRequest{Name: name, Serial: serial}); had.GetIssued().GetCause() != "" {
+		had, _ := c.GetIssued(ctx, &vaultpb.GetIssuedRequest{Name: name, Serial: serial})
+		if had.GetIssued().GetCause() != "" && had.GetIssued().GetVersion() == crl.version {
 			continue
 		}
 		if causes[entry.ReasonCode] == "" { // such as certificateHold

@@ -142,13 +142,17 @@ func checkPublishFirst(wait *durationpb.Duration) error {
 // checkLevel refuses a cluster that may have a node which ignores inherit and publish_before. It would sign a CA without the limits of its
 // present certificate, or switch to a new version at once, and it does not refuse calls by itself.
 func checkLevel(ctx context.Context, c *client.Client) error {
+	return requireLevel(ctx, c, fsm.ServingLevel)
+}
+
+func requireLevel(ctx context.Context, c *client.Client, level uint32) error {
 	status, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
-	if err != nil || status.GetFeatureLevel() >= fsm.ServingLevel {
+	if err != nil || status.GetFeatureLevel() >= level {
 		return err
 	}
 	why := fmt.Sprintf("the cluster is at feature level %d, and this command needs level %d; nothing was changed",
-		status.GetFeatureLevel(), fsm.ServingLevel)
-	try := "upgrade every node (conclave help upgrade), then run: " + suggest.Command("conclave level raise %d", fsm.ServingLevel)
+		status.GetFeatureLevel(), level)
+	try := "upgrade every node (conclave help upgrade), then run: " + suggest.Command("conclave level raise %d", level)
 	return kind.New(kind.Unsupported, why, map[string]string{kind.MetaTry: try})
 }
 

@@ -65,11 +65,14 @@ func caGet(e *cli.Env) *cobra.Command {
 
 func caRevoke(e *cli.Env) *cobra.Command {
 	req := &vaultpb.RevokeIssuedRequest{}
-	var file string
+	var file, krlFile string
 	var allVersions bool
 	c := ofIssuer(e, "revoke NAME [SERIAL]", "Revoke a certificate permanently", func(
 		cmd *cobra.Command, c *client.Client, args []string,
 	) error {
+		if krlFile != "" {
+			return revokeByKRL(cmd.Context(), e, c, args, krlFile, req.GetReason())
+		}
 		if (file == "") == (len(args) == 1) {
 			return cli.BadArgument("give a serial number, or --certificate FILE",
 				suggest.Command("conclave ca certificates %s", args[0]))
@@ -104,6 +107,7 @@ func caRevoke(e *cli.Env) *cobra.Command {
 	})
 	c.Long = "When the command returns, every node reports the certificate as revoked. Verifiers find out the next time that they check. " +
 		"You can revoke a certificate that you requested. To revoke any other, you need a grant of revoke-issued.\n\n" +
+		"The serial number of an SSH certificate is decimal, or hexadecimal if it has a letter, a colon or 0x.\n\n" +
 		"A CA that was renewed or replaced has several certificates. Revoking one of them names the others, and --all-versions revokes " +
 		"them too. If that is interrupted, run the same command again."
 	c.Flags().StringVar(&file, "certificate", "", "`file` with the certificate, instead of its serial number")
@@ -113,6 +117,10 @@ func caRevoke(e *cli.Env) *cobra.Command {
 		"imported key `version` that issued SERIAL before its import; the cluster has no record of such certificates")
 	c.Flags().BoolVar(&allVersions, "all-versions", false,
 		"for the certificate of a CA: also revoke that CA's other valid certificates, with the same cause")
+	c.Flags().StringVar(&krlFile, "crl", "", "for an SSH CA: revoke all that the KRL in this `file` revokes")
+	for _, other := range []string{"certificate", "cause", "imported-version", "all-versions"} {
+		c.MarkFlagsMutuallyExclusive("crl", other)
+	}
 	c.MarkFlagsMutuallyExclusive("certificate", "imported-version")
 	c.MarkFlagsMutuallyExclusive("all-versions", "imported-version")
 	cli.Complete(c, "cause", fsm.Causes()...)

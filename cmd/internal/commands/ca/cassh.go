@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/cmd/internal/listflag"
+	"github.com/conclave-vault/conclave/internal/krl"
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
 	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/internal/wholefile"
@@ -135,7 +136,7 @@ func (t sshTrust) refresh(ctx context.Context, e *cli.Env, c *client.Client) (ch
 		}
 		switch name {
 		case "revoked.krl":
-			if !bytes.HasPrefix(body, []byte("SSHKRL\n\x00")) {
+			if !bytes.HasPrefix(body, []byte(krl.Magic)) {
 				return changed, errors.New("the node's response is not a revocation list, and was not written")
 			}
 		case "known_hosts":

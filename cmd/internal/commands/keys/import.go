@@ -13,12 +13,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
+	"github.com/conclave-vault/conclave/cmd/internal/commands/ca"
 	"github.com/conclave-vault/conclave/cmd/internal/commands/impact"
 	"github.com/conclave-vault/conclave/cmd/internal/terminal"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/hsm"
 	"github.com/conclave-vault/conclave/hsm/soft"
 	"github.com/conclave-vault/conclave/internal/hmackey"
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
@@ -83,7 +85,7 @@ func importKeyCreate(e *cli.Env) *cobra.Command {
 func keyImport(e *cli.Env) *cobra.Command {
 	req := &vaultpb.ImportKeyRequest{Key: &vaultpb.CreateKeyRequest{}}
 	key, plan := req.Key, &planFlags{}
-	var wrapped, plain, form, public string
+	var wrapped, plain, form, public, krlFile string
 	var unlocker cli.Unlocker
 	c := keyArg(e, "import", "Import your own key in wrapped form, or someone else's public key", func(
 		cmd *cobra.Command, c *client.Client, name string,
@@ -102,6 +104,10 @@ func keyImport(e *cli.Env) *cobra.Command {
 					k.GetClass(), k.GetExportable()), "another name, without --next-version")
 			}
 		}
+		earlier, err := readEarlierKRL(cmd.Context(), e, c, req, krlFile)
+		if err != nil {
+			return err
+		}
 		switch {
 		case public != "":
 			req.PublicKey, err = cli.ReadHoldersKey(e, public)
@@ -119,6 +125,11 @@ func keyImport(e *cli.Env) *cobra.Command {
 			return err
 		}
 		e.Warn(reply.GetWarnings())
+		if err := earlier.RevokeAgain(cmd.Context(), e, c, name, ""); err != nil {
+			e.Say("the key is imported without its revocations; finish with: %s",
+				suggest.Command("conclave ca revoke %s --crl %s", name, krlFile))
+			return err
+		}
 		if k := reply.GetKey(); advice.MayHoldFunds(k) && !slices.Contains(reply.GetWarnings(), advice.AddressRisk(k)) {
 			impact.WarnOfNewKey(cmd.Context(), e, c, k)
 		}
@@ -143,8 +154,10 @@ func keyImport(e *cli.Env) *cobra.Command {
 	formFlag(c, &form, "wrapping method for --plain-file (default: rsa-aes, or what the HSM has)")
 	unlocker.Flag(c)
 	s.StringVar(&key.Issues, "issues", "", "import the key of a CA for x509 or ssh; conclave ca import also installs its certificate")
+	s.StringVar(&krlFile, "crl", "", "`file` with the latest KRL of an SSH CA, whose entries stay revoked, or none; required for such a CA")
 	addFromVault(e, c, key, plan)
 	c.MarkFlagsOneRequired("in", "plain-file", "public-file", fromVaultFlag)
+	c.MarkFlagsMutuallyExclusive("crl", fromVaultFlag)
 	c.MarkFlagsMutuallyExclusive("in", "plain-file", "public-file")
 	c.MarkFlagsMutuallyExclusive("import-key", "plain-file", "public-file")
 	c.MarkFlagsMutuallyExclusive("form", "public-file")
@@ -155,6 +168,26 @@ func keyImport(e *cli.Env) *cobra.Command {
 	c.MarkFlagsMutuallyExclusive("in", "form") // the import key has a form
 	c.MarkFlagsRequiredTogether("in", "import-key")
 	return c
+}
+
+// readEarlierKRL reads --crl, which the key of an SSH CA needs. An X.509 CA gets its CRL with its certificate, from ca install.
+func readEarlierKRL(ctx context.Context, e *cli.Env, c *client.Client, req *vaultpb.ImportKeyRequest, file string) (ca.EarlierKRL, error) {
+	issues := req.GetKey().GetIssues()
+	if req.GetNextVersion() {
+		had, _ := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: req.GetKey().GetName()}) // the import reports a failure
+		issues = had.GetKey().GetIssues()
+	}
+	if fsm.Issues(issues) != fsm.IssuesSSH {
+		if file != "" {
+			return ca.EarlierKRL{}, cli.BadArgument("--crl is for the key of an SSH CA", "conclave ca install --crl, for an X.509 CA")
+		}
+		return ca.EarlierKRL{}, nil
+	}
+	earlier, err := ca.ReadEarlierKRL(e, file)
+	if err != nil {
+		return earlier, err
+	}
+	return earlier, earlier.CheckLevel(ctx, c)
 }
 
 // encodedText has all that hex and base64 are made of. Fewer than one in a billion random secrets have nothing else.

@@ -136,6 +136,7 @@ func keyChange(e *cli.Env, ch change) *cobra.Command {
 		} else if err == nil && ch.restricts && !e.Structured() {
 			e.Say("in force on every node")
 		}
+		e.Warn(reply.GetWarnings())
 		warnOfTwins(e, reply)
 		e.WarnOfDuplicateName(reply.GetKey())
 		return e.Show(reply, err)
