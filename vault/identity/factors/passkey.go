@@ -36,7 +36,7 @@ func (p Party) AddPasskey(ctx context.Context, c policy.Principal, name, answer 
 		return 0, err
 	}
 	const framed, verified, present = false, true, true
-	_, err = made.Verify(said.Challenge, warrant.RelyingParty(address), []string{address}, nil, nil,
+	_, err = made.Verify(ctx, said.Challenge, warrant.RelyingParty(address), []string{address}, nil, nil,
 		protocol.TopOriginExplicitVerificationMode, framed, verified, present, nil, algorithms,
 		protocol.AttestationPolicy{}, protocol.SignaturePolicy{})
 	if err != nil {

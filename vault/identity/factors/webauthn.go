@@ -104,7 +104,7 @@ func why(err error) string {
 	return "it is malformed"
 }
 
-func parse[T any](answer string, by func([]byte) (*T, error)) (*T, error) {
+func parse[T any](answer string, by func([]byte, ...protocol.ParseOption) (*T, error)) (*T, error) {
 	if len(answer) > maxAnswer {
 		return nil, fmt.Errorf("%w: the answer of a security key has at most %d bytes", control.ErrInvalid, maxAnswer)
 	}
@@ -132,8 +132,8 @@ func (p Party) Add(ctx context.Context, c policy.Principal, name, domain, answer
 	if name, _, _ := net.SplitHostPort(host); !strings.HasSuffix("."+name, "."+domain) {
 		return 0, refused("the page is not in its domain")
 	}
-	_, err = made.Verify(said.Challenge, domain, []string{said.Origin}, nil, nil, protocol.TopOriginExplicitVerificationMode, false, false, true, nil, algorithms,
-		protocol.AttestationPolicy{}, protocol.SignaturePolicy{})
+	_, err = made.Verify(ctx, said.Challenge, domain, []string{said.Origin}, nil, nil, protocol.TopOriginExplicitVerificationMode,
+		false, false, true, nil, algorithms, protocol.AttestationPolicy{}, protocol.SignaturePolicy{})
 	if err == nil {
 		_, err = webauthncose.ParsePublicKey(data.AttData.CredentialPublicKey) // one that cannot be read would lock its holder out
 	}
