@@ -50,6 +50,7 @@ func conversions() map[string]conversion {
 	budget, approval, path := filled[fsm.Budget](), filled[fsm.Approval](), filled[topology.Link]()
 	effect, link, destruction, receipt := filled[fsm.ClassEffect](), filled[fsm.Link](), filled[fsm.Destruction](), filled[fsm.Receipt]()
 	keyUses, limit, holder := filled[fsm.Uses](), filled[fsm.UseLimit](), filled[fsm.UseHolder]()
+	version.Proof = fsm.ProofPassed
 	fitness := filled[topology.Fitness]()
 	hostCheck := filled[members.HostCheck]()
 	inUse := fsm.Uses{Limit: *limit, KnownSince: keyUses.KnownSince, Versions: []fsm.VersionUses{keyUses.Versions[0]}}
@@ -82,6 +83,7 @@ func conversions() map[string]conversion {
 			map[string][]string{
 				"state": {"Primary", "Versions"}, "primary_version": {"Primary"}, "description": {"Metadata"}, "purpose": {"Metadata"}, "links": {"Metadata"},
 				"exportable": {"NeverExportable"}, "held": {}, "lockdown": {}, "derived": {"Derivation"}, "convergent": {"Derivation"},
+				"source": {"Move"}, "move_complete": {"Move"},
 				"decoy": {}, "tang_networks": {"Tang"}, "kind": {}, // a key with all marks at once stays of no known kind
 			}, map[string]string{"ReleasedAt": "held says what follows", "HeldAt": "held says what follows", "Renewal": "the issuer has it"}},
 		"version": {version, func() proto.Message {
@@ -89,6 +91,7 @@ func conversions() map[string]conversion {
 			proto.Merge(pb, &vaultpb.KeyVersion{Finish: finishToPB(uses.VersionFinish{SignOff: version.SignOff})})
 			proto.Merge(pb, &vaultpb.KeyVersion{Fate: &vaultpb.VersionFate{Kind: "undated"}}) // the handlers set it, from the schedule
 			proto.Merge(pb, &vaultpb.KeyVersion{Standing: "in use"})
+			proto.Merge(pb, &vaultpb.KeyVersion{PublicKey: version.PublicKey}) // GetKey sets it on request
 			return pb
 		}, map[string][]string{
 			"last_used_at": {"Version"}, "encryptions": {"Version"}, "encryption_bound": {"Version"},
@@ -104,7 +107,7 @@ func conversions() map[string]conversion {
 				"Kept": "finish has it, if it holds in the key's class", "NamedAt": internal, "DestroyUnlessKept": internal,
 				"DestroyUnlessAsked": "the fate says whether a call holds", "Objection": internal, "DeclaredUnneeded": "the log has it",
 				"PublishFor": "the steps say what follows", "IssuedUntil": "likewise", "NotBefore": "likewise",
-				"Before": internal, "PublicKey": "GetPublicKey shows it", "Blob": secret, "MAC": secret,
+				"Before": internal, "Blob": secret, "MAC": secret,
 			}},
 		"event": {event, func() proto.Message { return eventToPB(*event) }, nil, map[string]string{"Command": "exports and proofs have the whole leaf"}},
 		"node status": {status, func() proto.Message { return nodeStatusToPB(*status) },

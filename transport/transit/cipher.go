@@ -3,8 +3,8 @@ package transit
 import (
 	"cmp"
 	"context"
-	"errors"
 	"encoding/base64"
+	"errors"
 	"net/http"
 	"slices"
 	"strings"

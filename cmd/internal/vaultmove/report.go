@@ -82,11 +82,9 @@ func (p *KeyPlan) block(format string, args ...any) {
 }
 
 func (p *KeyPlan) note(format string, args ...any) {
-
 	if note := fmt.Sprintf(format, args...); note != "" && !slices.Contains(p.Notes, note) { // the cluster repeats its warnings
 		p.Notes = append(p.Notes, note)
 	}
-
 }
 
 // Versions counts the versions that a run imports or proves for the key.
