@@ -91,6 +91,8 @@ func clientOptions(dial func(context.Context, string) (net.Conn, error), limit i
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(handshaken{}),
 		grpc.WithContextDialer(dial),
+		grpc.WithStaticStreamWindowSize(callWindow),
+		grpc.WithStaticConnWindowSize(callWindow),
 		grpc.WithDefaultCallOptions(grpc.ForceCodec(messages), grpc.MaxCallRecvMsgSize(limit), grpc.MaxCallSendMsgSize(limit)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
 		// Short: a lease of seconds cannot wait for gRPC's usual two minutes, and a node that came back must be found at once. Asking

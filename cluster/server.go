@@ -23,6 +23,11 @@ const (
 	maxStreams = 256
 	// maxCalls bounds the calls that are being handled, of all nodes. Renewals and reads do not count: they must get through.
 	maxCalls = 512
+	// callWorkers keep their stacks between calls, which a new goroutine would have to grow each time. Further calls get new goroutines.
+	callWorkers = 64
+	// callWindow is gRPC's window in both directions. It is fixed, because gRPC would otherwise send a ping with nearly every call, to
+	// estimate the link. The largest message fits, so no call waits a round trip for more.
+	callWindow = MaxMessageBytes + frameSlack
 	// maxHeaderBytes bounds the headers of a request: gRPC's own take some hundred bytes.
 	maxHeaderBytes = 8 << 10
 )
@@ -41,6 +46,9 @@ func newPeerServer(n *Node) *grpc.Server {
 		grpc.MaxRecvMsgSize(MaxMessageBytes+frameSlack),
 		grpc.MaxSendMsgSize(MaxMessageBytes+frameSlack),
 		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.NumStreamWorkers(callWorkers),
+		grpc.StaticStreamWindowSize(callWindow),
+		grpc.StaticConnWindowSize(callWindow),
 		grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveTime / 2}),
