@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"crypto/x509"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -256,7 +257,7 @@ func issuedToPB(c *fsm.Issued) *vaultpb.Issued {
 		return nil
 	}
 	return &vaultpb.Issued{
-		Serial: c.Serial, Issuer: string(c.Key), Version: uint32(c.Version), Template: c.Template, Names: issuer.NamesOf(c),
+		Serial: c.Serial, Issuer: string(c.Key), Version: uint32(c.Version), Template: c.Template, Names: slices.Clone(issuer.NamesOf(c)),
 		IssuedAt: stamp(c.At), NotAfter: stamp(c.NotAfter), IssuedTo: string(c.By), RevokedAt: stamp(c.RevokedAt), Cause: string(c.Cause),
 	}
 }

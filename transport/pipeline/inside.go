@@ -41,6 +41,7 @@ func (c inside) RegisterService(desc *grpc.ServiceDesc, service any) {
 var lent = map[string]bool{
 	vaultpb.Crypto_Encrypt_FullMethodName: true, vaultpb.Crypto_Decrypt_FullMethodName: true, vaultpb.Crypto_Mac_FullMethodName: true,
 	vaultpb.Keys_GetKey_FullMethodName: true, vaultpb.Keys_ListKeys_FullMethodName: true, vaultpb.Keys_ListKeyNames_FullMethodName: true,
+	vaultpb.Issuers_ListIssued_FullMethodName: true,
 }
 
 // Invoke implements grpc.ClientConnInterface.

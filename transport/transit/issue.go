@@ -338,7 +338,7 @@ func (r authority) issueLeaf(ctx context.Context, o order, csr []byte, private *
 
 // endsWithCA reports whether a certificate expires together with one in its chain. The cluster warns of that itself.
 func endsWithCA(reply *vaultpb.IssuedReply) bool {
-	return slices.ContainsFunc(blocksOf(reply.GetChain()), func(block *pem.Block) bool {
+	return slices.ContainsFunc(ownBlocks(reply.GetChain()), func(block *pem.Block) bool {
 		c, err := x509.ParseCertificate(block.Bytes)
 		return err == nil && c.NotAfter.Equal(reply.GetIssued().GetNotAfter().AsTime())
 	})
@@ -346,7 +346,7 @@ func endsWithCA(reply *vaultpb.IssuedReply) bool {
 
 // certify writes a new certificate as Vault's answer.
 func (f form) certify(reply *vaultpb.IssuedReply, private *pem.Block) (object, error) {
-	issued, path := reply.GetIssued(), blocksOf(reply.GetCertificate()+reply.GetChain()) // the root is last
+	issued, path := reply.GetIssued(), ownBlocks(reply.GetCertificate()+reply.GetChain()) // the root is last
 	if len(path) < 2 {
 		return nil, fmt.Errorf("certificate %s came without its chain", issued.GetSerial())
 	}

@@ -96,6 +96,14 @@ func (r authority) strict() error {
 	return r.err
 }
 
+// ownBlocks reads what a node has written, and so skips the search for the mistakes of editors and shells.
+func ownBlocks(text string) (all []*pem.Block) {
+	for block, rest := pem.Decode([]byte(text)); block != nil; block, rest = pem.Decode(rest) {
+		all = append(all, block)
+	}
+	return all
+}
+
 // blocksOf has none for a damaged text.
 func blocksOf(text string) []*pem.Block {
 	all, _ := textfile.PEM([]byte(text))
@@ -118,7 +126,7 @@ func (r authority) published(ctx context.Context, what string) ([]*pem.Block, er
 		return []*pem.Block{{Type: "X509 CRL", Bytes: reply.GetBody()}}, err
 	}
 	reply, err := r.issuers.GetPublished(ctx, &vaultpb.GetPublishedRequest{Name: r.name, File: "-/chain.pem"})
-	chain := blocksOf(string(reply.GetBody()))
+	chain := ownBlocks(string(reply.GetBody()))
 	if what == "ca" {
 		chain = chain[:min(1, len(chain))]
 	}
@@ -141,11 +149,16 @@ func bare(what, contentType string) handler {
 
 // colons writes a serial number as Vault does. The API reads that form, too.
 func colons(serial string) string {
-	var pairs []string
-	for pair := range slices.Chunk([]byte(strings.Repeat("0", len(serial)%2)+serial), 2) {
-		pairs = append(pairs, string(pair))
+	digits := strings.Repeat("0", len(serial)%2) + serial
+	var text strings.Builder
+	text.Grow(len(digits) / 2 * 3)
+	for at := 0; at < len(digits); at += 2 {
+		if at > 0 {
+			text.WriteByte(':')
+		}
+		text.WriteString(digits[at : at+2])
 	}
-	return strings.Join(pairs, ":")
+	return text.String()
 }
 
 func revocationOf(c *vaultpb.Issued) object {

@@ -344,7 +344,10 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 		holder = c.ID
 	}
 	for other := range i.State.Issuers().IssuedBy(i.Key, "") {
-		if !done.EndsKey() || other.Subject != done.Subject || other.Revoked() || holder != "" && other.By != holder {
+		if !done.EndsKey() {
+			break
+		}
+		if other.Subject != done.Subject || other.Revoked() || holder != "" && other.By != holder {
 			continue
 		}
 		if _, err := k.plane.OrderOnce(ctx, c, order(other)); err != nil {

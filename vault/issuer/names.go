@@ -9,6 +9,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
+
+	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/lazyregexp"
@@ -225,8 +228,25 @@ func fits(pattern, name string, who fsm.Who) bool {
 			expr += regexp.QuoteMeta(part)
 		}
 	}
-	matches, err := regexp.MatchString(expr+"$", value)
-	return err == nil && matches
+	compiled, err := compileOnce(expr + "$")
+	return err == nil && compiled.MatchString(value)
+}
+
+// compiledPatterns has the expressions that fits has used lately. Compiling one costs as much as a signature.
+var compiledPatterns = sync.OnceValue(func() *lru.Cache[string, *regexp.Regexp] {
+	cache, _ := lru.New[string, *regexp.Regexp](512) // it refuses only a size below 1
+	return cache
+})
+
+func compileOnce(expr string) (*regexp.Regexp, error) {
+	if compiled, has := compiledPatterns().Get(expr); has {
+		return compiled, nil
+	}
+	compiled, err := regexp.Compile(expr)
+	if err == nil {
+		compiledPatterns().Add(expr, compiled)
+	}
+	return compiled, err
 }
 
 // lowerDomain lowers what follows the @ of a user principal name, where Active Directory's tools often write capitals.

@@ -280,10 +280,19 @@ func (k *Keeper) publishedSSH(ctx context.Context, i Issuer, file string, _ []by
 	}
 	now, needed, serials := fsm.TimeOf(k.now(ctx)), map[fsm.Version]bool{}, map[fsm.Version][]uint64{}
 	list := krl.Header(i.Revocations, max(i.RevokedAt, i.Record.CreatedAt).Time(), string(i.Key))
+	// The certificates decide only whether a deactivated version is still trusted, and what the KRL revokes.
+	anyDeactivated := slices.ContainsFunc(i.Record.Versions, func(v fsm.KeyVersion) bool { return v.State == fsm.StateDeactivated })
 	for c := range i.State.Issuers().IssuedBy(i.Key, "") {
+		if isText && !anyDeactivated {
+			break
+		}
+		if !c.Revoked() {
+			if anyDeactivated && c.NotAfter.After(now) {
+				needed[c.Version] = true
+			}
+			continue
+		}
 		switch serial, err := strconv.ParseUint(c.Serial, 10, 64); {
-		case !c.Revoked():
-			needed[c.Version] = needed[c.Version] || c.NotAfter.After(now)
 		case c.KRL != nil:
 			list = append(list, c.KRL.Sections...)
 		case err == nil && serial != 0: // with 0 sshd would refuse the list, and so everybody: see serialZeroWarnings

@@ -2,6 +2,7 @@ package issuer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/ecdsa"
@@ -297,6 +298,26 @@ func (a authority) checkTime(next *x509.Certificate) time.Time {
 
 // verifyChain is what a verifier would say who trusts the last certificate: of signatures, dates, path lengths, name constraints and every usage of the first.
 func verifyChain(chain []*x509.Certificate, at time.Time) error {
+	wanted := chain[0].ExtKeyUsage
+	if len(wanted) == 0 {
+		wanted = []x509.ExtKeyUsage{x509.ExtKeyUsageAny}
+	}
+	isGiven := func(path []*x509.Certificate) bool { return slices.Equal(path, chain) }
+	for _, usage := range wanted {
+		paths, err := certpath.Verify(chain[:max(len(chain)-1, 1)], chain[len(chain)-1:], at, usage)
+		if slices.ContainsFunc(paths, isGiven) {
+			continue // Verify has checked each link
+		}
+		// A path may skip or reorder certificates, and checkLinks explains a broken link better than Verify does.
+		if err := cmp.Or(checkLinks(chain), err); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkLinks checks that each certificate is signed by the next one.
+func checkLinks(chain []*x509.Certificate) error {
 	for n, c := range chain[1:] {
 		if !bytes.Equal(chain[n].RawIssuer, c.RawSubject) {
 			return fmt.Errorf("%s is not signed by the next certificate, %s", chain[n].Subject, c.Subject)
@@ -305,15 +326,6 @@ func verifyChain(chain []*x509.Certificate, at time.Time) error {
 			return fmt.Errorf("%s: %w", chain[n].Subject, err)
 		} else if err != nil {
 			return fmt.Errorf("%s is not signed by the next certificate, %s: %w", chain[n].Subject, c.Subject, err)
-		}
-	}
-	wanted := chain[0].ExtKeyUsage
-	if len(wanted) == 0 {
-		wanted = []x509.ExtKeyUsage{x509.ExtKeyUsageAny}
-	}
-	for _, usage := range wanted {
-		if _, err := certpath.Verify(chain[:max(len(chain)-1, 1)], chain[len(chain)-1:], at, usage); err != nil {
-			return err
 		}
 	}
 	return nil
@@ -361,7 +373,7 @@ func readPEM(text string) (all []*x509.Certificate, err error) {
 
 // hexSerial also takes what openssl and Vault print: capitals, colons, dashes.
 func hexSerial(text string) string {
-	digits := strings.ToLower(strings.NewReplacer(":", "", "-", "").Replace(text))
+	digits := strings.ToLower(strings.ReplaceAll(strings.ReplaceAll(text, ":", ""), "-", ""))
 	if significant := strings.TrimLeft(digits, "0"); significant != "" || digits == "" {
 		return significant
 	}
