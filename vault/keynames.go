@@ -57,6 +57,22 @@ func (ks *Keys) Names(ctx context.Context, c policy.Principal, folder, after str
 	return page, nil
 }
 
+// newOutline returns a filter that keeps the keys which stand for Vault's mounts: each issuer, and the first other key of each folder.
+func newOutline() func(*fsm.Key) bool {
+	seen := map[fsm.KeyName]bool{}
+	return func(k *fsm.Key) bool {
+		if k.Issues != "" {
+			return true
+		}
+		folder := k.Name[:strings.LastIndexByte(string(k.Name), '/')+1]
+		if seen[folder] {
+			return false
+		}
+		seen[folder], _ = ListsKey(k)
+		return seen[folder]
+	}
+}
+
 // ListsKey reports whether a key exists for Vault's clients, and whether its primary version's own state lets them use it.
 func ListsKey(k *fsm.Key) (exists, usable bool) {
 	for i := range k.Versions {

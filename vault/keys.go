@@ -322,6 +322,7 @@ type KeyFilter struct {
 	Contains   []string      // parts of the name, in either case
 	DueWithin  time.Duration // one of its coming dates is so soon; 0: any key
 	OrderBy    string        // one of keyOrders, after a "-" in reverse; empty: by name, without counting
+	Outline    bool          // see newOutline; it cannot be combined with OrderBy
 
 	// endingWithin lets the list leave out keys that have no loss of use so long before or after now; 0: it may not.
 	endingWithin time.Duration
@@ -337,6 +338,9 @@ const objectKind = "kmip-object"
 const maxParts = 8
 
 func (f KeyFilter) validate() error {
+	if f.Outline && f.OrderBy != "" {
+		return fmt.Errorf("%w: an outline is sorted by name, so leave out order_by", control.ErrInvalid)
+	}
 	if len(f.Contains) > maxParts || f.DueWithin < 0 {
 		return fmt.Errorf("%w: a search has at most %d parts of a name, and due_within is not negative", control.ErrInvalid, maxParts)
 	}
@@ -463,7 +467,7 @@ func (ks *Keys) List(ctx context.Context, c policy.Principal, f KeyFilter, token
 func (f KeyFilter) scan(ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, after fsm.KeyName, size int) (KeyPage, error) {
 	named, perhaps := f.named(), policy.Sieve(s, c, fsm.ReadKey)
 	readsLog := policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil
-	page, looked := KeyPage{Index: s.Applied()}, 0
+	page, looked, outlines := KeyPage{Index: s.Applied()}, 0, newOutline()
 	for k := range s.Walk(f.walk(s, now, after, readsLog)) {
 		if looked++; looked%control.MaxPage == 0 && ctx.Err() != nil {
 			return KeyPage{}, ctx.Err()
@@ -471,7 +475,7 @@ func (f KeyFilter) scan(ctx context.Context, s *fsm.State, now fsm.Time, c polic
 		if !perhaps(k) || policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Key: k}) != nil {
 			continue
 		}
-		if named(k.Name) && f.matches(*k) && f.due(s, now, k) {
+		if named(k.Name) && f.matches(*k) && f.due(s, now, k) && (!f.Outline || outlines(k)) {
 			if len(page.Keys) == size {
 				page.Next = After(page.Keys[size-1])
 				break

@@ -57,7 +57,7 @@ func filterFromPB(r *vaultpb.ListKeysRequest) vault.KeyFilter {
 	return vault.KeyFilter{
 		Prefix: r.GetPrefix(), States: r.GetStates(), Classes: r.GetClasses(), Algorithms: r.GetAlgorithms(), Labels: r.GetLabels(),
 		Contains: r.GetContains(), DueWithin: duration(r.GetDueWithin()), OrderBy: r.GetOrderBy(), Kinds: r.GetKinds(),
-		Owner: r.GetOwner(),
+		Owner: r.GetOwner(), Outline: r.GetOutline(),
 	}
 }
 

@@ -55,7 +55,7 @@ func (s *kms) describeKey(ctx context.Context, q *keyRequest) (reply struct{ Key
 	if err != nil {
 		return reply, err
 	}
-	full, err := s.catalog.keys.GetKey(ctx, &vaultpb.GetKeyRequest{Name: k.GetName()})
+	full, err := s.catalog.keys.GetKey(ctx, &vaultpb.GetKeyRequest{Name: k.GetName(), Stored: true})
 	if err != nil {
 		return reply, err
 	}
@@ -121,7 +121,7 @@ const maxListed = 1000
 
 // list returns a page of the keys that the caller may see and this API can use.
 func (s *kms) list(ctx context.Context, q *listRequest) ([]*vaultpb.Key, listing, error) {
-	asked := &vaultpb.ListKeysRequest{PageToken: q.Marker}
+	asked := &vaultpb.ListKeysRequest{PageToken: q.Marker, Stored: true}
 	if q.Limit != nil {
 		if asked.PageSize = *q.Limit; *q.Limit < 1 || *q.Limit > maxListed {
 			return nil, listing{}, raise(validationError, "Limit must be from 1 to %d", maxListed)
@@ -196,6 +196,6 @@ func (s *kms) only(ctx context.Context, keyID string) ([]*vaultpb.Key, error) {
 	if err != nil {
 		return nil, err
 	}
-	full, err := s.catalog.keys.GetKey(ctx, &vaultpb.GetKeyRequest{Name: k.GetName()})
+	full, err := s.catalog.keys.GetKey(ctx, &vaultpb.GetKeyRequest{Name: k.GetName(), Stored: true})
 	return []*vaultpb.Key{full.GetKey()}, err
 }

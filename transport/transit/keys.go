@@ -223,9 +223,9 @@ func (r catalog) describeVersions(ctx context.Context, k *vaultpb.Key, secret bo
 // maxListed bounds the keys that one request looks at.
 const maxListed = 100_000
 
-// walk calls see with the keys below a folder that the caller may read, in order.
-func (r *request) walk(ctx context.Context, folder string, see func(*vaultpb.Key)) error {
-	req := &vaultpb.ListKeysRequest{PageSize: 1000, Prefix: place{folder: folder}.key(), Stored: true}
+// outline calls see with the issuers below a folder that the caller may read, and with a key of each folder, in order.
+func (r *request) outline(ctx context.Context, folder string, see func(*vaultpb.Key)) error {
+	req := &vaultpb.ListKeysRequest{PageSize: 1000, Prefix: place{folder: folder}.key(), Stored: true, Outline: true}
 	for looked := 0; looked < maxListed; looked += int(req.PageSize) {
 		page, err := r.keys.ListKeys(ctx, req)
 		if err != nil {

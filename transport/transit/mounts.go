@@ -78,7 +78,7 @@ func (r mounts) folders(ctx context.Context) (object, error) {
 	namespace := strings.Join(split(r.namespace), "/")
 	prefix := place{folder: namespace}.key()
 	found := map[string]string{namespace: engines[""]} // the type, by folder
-	err := r.walk(ctx, namespace, func(k *vaultpb.Key) {
+	err := r.outline(ctx, namespace, func(k *vaultpb.Key) {
 		if issues := k.GetIssues(); engines[issues] != "" && issues != "" {
 			found[k.GetName()] = engines[issues]
 		} else if i := strings.LastIndexByte(k.GetName(), '/'); issues == "" && i > 0 && found[k.GetName()[:i]] == "" {

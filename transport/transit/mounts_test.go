@@ -2,6 +2,7 @@ package transit_test
 
 import (
 	"crypto/tls"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -28,6 +29,31 @@ func TestMounts(t *testing.T) {
 	w.expect(204, "", "owner", "DELETE", "sys/mounts/bank", "", "X-Vault-Namespace", "eu")
 	w.expect(404, "disabled", "owner", "GET", "eu/bank/keys/k", "")
 	w.must(w.admin.Encrypt(t.Context(), &vaultpb.EncryptRequest{Name: "eu/bank/k", Plaintext: []byte("other protocols go on")}))
+}
+
+// The list of mounts describes one key of each folder. That must not be a key which Vault's API does not show, nor hide a CA.
+func TestMountsAreListedFromAnOutline(t *testing.T) {
+	t.Parallel()
+	w := start(t)
+	for _, key := range []*vaultpb.CreateKeyRequest{
+		{Name: "shop/a", Issues: "jwt"}, {Name: "shop/b"}, {Name: "shop/c/d"}, {Name: "shop/e"}, {Name: "shop/f", Issues: "ssh"},
+	} {
+		key.Algorithm = "ecdsa-p256"
+		w.must(w.admin.CreateKey(t.Context(), key))
+	}
+	page, err := w.admin.ListKeys(t.Context(), &vaultpb.ListKeysRequest{Prefix: "shop/", Outline: true})
+	w.must(nil, err)
+	var names []string
+	for _, k := range page.GetItems() {
+		names = append(names, k.GetName())
+	}
+	if want := []string{"shop/a", "shop/b", "shop/c/d", "shop/f"}; !slices.Equal(names, want) {
+		t.Errorf("the outline has %v, want %v", names, want)
+	}
+	listed := w.expect(200, "", "owner", "GET", "sys/mounts", "")
+	if listed["shop/"] == nil || listed["shop/c/"] == nil || listed["shop/f/"] == nil {
+		t.Errorf("the mounts are %v", listed)
+	}
 }
 
 func TestAFormIsReadAsVaultReadsIt(t *testing.T) {

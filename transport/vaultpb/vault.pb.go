@@ -1436,10 +1436,12 @@ type ListKeysRequest struct {
 	// Sorts all matching keys by name, state, algorithm, class, owner, created, changed, last-used, due or destruction, and equal ones by
 	// name. A leading "-" reverses the order. Each page then costs a scan of all keys with the prefix, and a key whose value changes between
 	// two pages may be skipped or repeated. Empty: by name, without that scan.
-	OrderBy       string   `protobuf:"bytes,18,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
-	Kinds         []string `protobuf:"bytes,19,rep,name=kinds,proto3" json:"kinds,omitempty"`    // any of these, see Key
-	Owner         string   `protobuf:"bytes,40,opt,name=owner,proto3" json:"owner,omitempty"`    // as in grants: bob, administrator/ada
-	Stored        bool     `protobuf:"varint,41,opt,name=stored,proto3" json:"stored,omitempty"` // as in GetKeyRequest, but without public keys
+	OrderBy string   `protobuf:"bytes,18,opt,name=order_by,json=orderBy,proto3" json:"order_by,omitempty"`
+	Kinds   []string `protobuf:"bytes,19,rep,name=kinds,proto3" json:"kinds,omitempty"`    // any of these, see Key
+	Owner   string   `protobuf:"bytes,40,opt,name=owner,proto3" json:"owner,omitempty"`    // as in grants: bob, administrator/ada
+	Stored  bool     `protobuf:"varint,41,opt,name=stored,proto3" json:"stored,omitempty"` // as in GetKeyRequest, but without public keys
+	// List issuers, and of the other keys only the first in each folder that Vault's API can use. A later page may repeat a folder.
+	Outline       bool `protobuf:"varint,42,opt,name=outline,proto3" json:"outline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1561,6 +1563,13 @@ func (x *ListKeysRequest) GetOwner() string {
 func (x *ListKeysRequest) GetStored() bool {
 	if x != nil {
 		return x.Stored
+	}
+	return false
+}
+
+func (x *ListKeysRequest) GetOutline() bool {
+	if x != nil {
+		return x.Outline
 	}
 	return false
 }
@@ -33525,7 +33534,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05twins\x18\x02 \x01(\bR\x05twins\x12\x14\n" +
 	"\x05brief\x18\x03 \x01(\bR\x05brief\x126\n" +
 	"\x06checks\x18\x1e \x01(\v2\x1e.conclave.vault.v1.VaultChecksR\x06checks\x12\x16\n" +
-	"\x06stored\x18\x04 \x01(\bR\x06stored\"\x84\x03\n" +
+	"\x06stored\x18\x04 \x01(\bR\x06stored\"\x9e\x03\n" +
 	"\x0fListKeysRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -33543,7 +33552,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\border_by\x18\x12 \x01(\tR\aorderBy\x12\x14\n" +
 	"\x05kinds\x18\x13 \x03(\tR\x05kinds\x12\x14\n" +
 	"\x05owner\x18( \x01(\tR\x05owner\x12\x16\n" +
-	"\x06stored\x18) \x01(\bR\x06stored\"\xa0\x01\n" +
+	"\x06stored\x18) \x01(\bR\x06stored\x12\x18\n" +
+	"\aoutline\x18* \x01(\bR\aoutline\"\xa0\x01\n" +
 	"\rListKeysReply\x12,\n" +
 	"\x05items\x18\x01 \x03(\v2\x16.conclave.vault.v1.KeyR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +
