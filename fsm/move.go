@@ -57,7 +57,7 @@ func (k *Key) OnTrial() bool { return k.Move != nil && k.NoRotation }
 
 // AllowRotationCommand is the command line that ends a key's trial.
 func AllowRotationCommand(name KeyName) string {
-	return suggest.Command("conclave key allow-rotation %s", name)
+	return suggest.Command("conclave key allow-rotation %s --from-vault ADDRESS/MOUNT", name)
 }
 
 // WhyUnusable explains a refusal to use an unproved version.

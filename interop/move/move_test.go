@@ -357,7 +357,7 @@ func checkUnusedImportKeys(t *testing.T, s sides) {
 }
 
 func checkTheEndOfTheTrial(t *testing.T, s sides) {
-	for _, name := range []string{"ready", "behind", "rotates", "deleted"} {
+	for _, name := range []string{"ready", "behind", "rotates", "deleted", "stolen"} {
 		s.vault.create(t, "trial/"+name, 1, nil)
 	}
 	s.vault.configure(t, "trial/rotates", fields{"auto_rotate_period": 3600})
@@ -365,6 +365,9 @@ func checkTheEndOfTheTrial(t *testing.T, s sides) {
 	s.vault.write(t, "trial/keys/behind/rotate", nil)
 	s.vault.configure(t, "trial/deleted", fields{"deletion_allowed": true})
 	must(s.vault.try(http.MethodDelete, "trial/keys/deleted", nil))(t)
+
+	wantWords(t, s.Run(t, "conclave incident trial/stolen --reason theft --yes"), "end trial", "still has the stolen versions")
+	wantWords(t, s.Run(t, "conclave key show trial/stolen --field versions.1.origin"), "generated")
 
 	from := " --from-vault " + s.vault.front
 	wantWords(t, s.Refuses(t, "conclave key allow-rotation trial/ready"), "source-gone")

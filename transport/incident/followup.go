@@ -41,7 +41,8 @@ func (a Analyst) FollowUp(ctx context.Context, key *vaultpb.Key) Findings {
 	in := &inquiry{Analyst: a, key: key}
 	is := advice.KindOf(key)
 	if key.GetSource() != "" {
-		in.yours("source", "the vault that this key was moved from still has the stolen versions: stop their use there, and delete the key")
+		in.yours("source", "the vault that this key was moved from still has the stolen versions: stop their use there, and delete "+
+			"the key. If the key was stolen there, also report the keys that came from it with the suffix -hmac, -decrypt or -sign")
 	} else if key.GetNoRotation() && is.Rotation >= fsm.RotatesByHand {
 		in.yours("import", "import a next version from the key's other holder: conclave help move-from-vault")
 	}

@@ -131,7 +131,7 @@ func (pl *planner) chooseUses(p *KeyPlan, here counterparts) map[string]hsm.Algo
 	}
 	want := func(suffix string, alg hsm.Algorithm) {
 		if moved := uses[suffix]; moved != "" && moved != alg {
-			p.block("%s was moved as %s, and cannot become %s", here[suffix].GetName(), moved, alg)
+			p.block("%s was moved as %s, and cannot become %s: move the key again --into another folder", here[suffix].GetName(), moved, alg)
 		} else {
 			uses[suffix] = alg
 		}
@@ -206,7 +206,7 @@ func (pl *planner) planTarget(p *KeyPlan, suffix string, alg hsm.Algorithm, here
 // checkNewKey finds what the cluster would refuse, before the key is made exportable in vain.
 func (pl *planner) checkNewKey(p *KeyPlan, t *Target, inMount string) {
 	if err := fsm.ValidKeyName(t.Name); err != nil {
-		p.block("%v", err)
+		p.block("%v; in Vault, restore a backup of the key under another name, and move that", err)
 	}
 	if _, taken := slices.BinarySearch(pl.names, inMount); taken && inMount != p.Name {
 		p.block("it needs the name %s, which belongs to Vault's key %s", t.Name, inMount)
@@ -252,7 +252,8 @@ func compareVersions(p *KeyPlan, t *Target, here counterpart) {
 		}
 	}
 	if len(differing) > 0 {
-		p.block("%s and Vault have different versions with the number %.60s, so neither can read what the other wrote with them",
+		p.block("%s and Vault have different versions with the number %.60s, so neither can read what the other wrote with them: "+
+			"move Vault's key --into another folder",
 			t.Name, strings.Join(differing, ", "))
 	}
 	if last > k.Latest {
@@ -270,6 +271,7 @@ func decrypts(v *vaultpb.KeyVersion) bool {
 
 // noteMinimums reports minimums that have changed on either side since they were set.
 func noteMinimums(p *KeyPlan, here *vaultpb.Key, wanted Minimums) {
+	const setByHand = "only the first move sets it, so write it to keys/NAME/config of Conclave's Vault API"
 	first := func(can func(*vaultpb.KeyVersion) bool) uint32 {
 		if i := slices.IndexFunc(here.GetVersions(), can); i >= 0 {
 			return here.GetVersions()[i].GetVersion()
@@ -277,11 +279,11 @@ func noteMinimums(p *KeyPlan, here *vaultpb.Key, wanted Minimums) {
 		return 0
 	}
 	if is := first(decrypts); is != 0 && is != wanted.Decryption {
-		p.note("%s has min_decryption_version %d, and not %d; only the first move sets it", here.GetName(), is, wanted.Decryption)
+		p.note("%s has min_decryption_version %d, and not %d; %s", here.GetName(), is, wanted.Decryption, setByHand)
 	}
 	is := first(func(v *vaultpb.KeyVersion) bool { return fsm.StateNamed(v.GetState()) == fsm.StateActive })
 	if least := max(wanted.Encryption, wanted.Decryption); is != 0 && is != least && (is != first(decrypts) || wanted.Encryption > is) {
-		p.note("%s has min_encryption_version %d, and not %d; only the first move sets it", here.GetName(), is, least)
+		p.note("%s has min_encryption_version %d, and not %d; %s", here.GetName(), is, least, setByHand)
 	}
 }
 

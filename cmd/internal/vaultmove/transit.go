@@ -59,7 +59,10 @@ func (s *Source) names(ctx context.Context) ([]string, error) {
 	for query := "keys?list=true"; ; {
 		var page struct{ Keys []string }
 		err := s.transit(ctx, http.MethodGet, query, nil, &page)
-		if isEmpty := kind.Of(err) == kind.NotFound && !says(err, ""); err != nil && !isEmpty {
+		switch notFound := kind.Of(err) == kind.NotFound; {
+		case notFound && says(err, ""): // an empty mount gives no message
+			return nil, kind.New(kind.NotFound, err.Error(), map[string]string{kind.MetaTry: "vault secrets list"})
+		case err != nil && !notFound:
 			return nil, err
 		}
 		known := len(names)

@@ -7,6 +7,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -31,7 +32,7 @@ func CheckTrial(ctx context.Context, source *Source, cluster *client.Client, nam
 	if err != nil {
 		return nil, err
 	}
-	return checkTrial(ctx, source, reply.GetKey())
+	return checkTrial(ctx, source, reply.GetKey(), true)
 }
 
 // CheckTrials is CheckTrial for the moved keys with a prefix. With a source, it leaves out those that came from another mount.
@@ -45,7 +46,7 @@ func CheckTrials(ctx context.Context, source *Source, cluster *client.Client, pr
 			if key.GetSource() == "" || source != nil && source.nameOf(key) == "" {
 				continue
 			}
-			t, err := checkTrial(ctx, source, key)
+			t, err := checkTrial(ctx, source, key, false)
 			if err != nil {
 				return nil, err
 			}
@@ -55,13 +56,20 @@ func CheckTrials(ctx context.Context, source *Source, cluster *client.Client, pr
 	return trials, nil
 }
 
-func checkTrial(ctx context.Context, source *Source, key *vaultpb.Key) (*Trial, error) {
+// checkTrial gives up the rest of an incomplete move only for a key that the user has named.
+func checkTrial(ctx context.Context, source *Source, key *vaultpb.Key, named bool) (*Trial, error) {
 	t := &Trial{Name: key.GetName(), Result: Planned}
 	var err error
-	if !key.GetNoRotation() {
+	switch incomplete := key.GetSource() != "" && !key.GetMoveComplete(); {
+	case !key.GetNoRotation():
 		t.Result = Unchanged
-	} else if source != nil {
+	case source != nil:
 		t.sourceVersion, err = source.finalVersion(ctx, key)
+	case incomplete && named:
+		t.Problem = "its move is not complete, and the missing versions can never follow a rotation"
+	case incomplete:
+		err = fmt.Errorf("its move is not complete: run conclave key import --from-vault again, or give up the missing versions with %s",
+			suggest.Command("conclave key allow-rotation %s --source-gone", key.GetName()))
 	}
 	if endsRun(err) {
 		return nil, err
