@@ -21,6 +21,8 @@ const (
 type Dependants struct {
 	Items []*vaultpb.VersionDependants
 	Err   error // why there may be more
+
+	issues map[string]string // by name, for the keys that have unexpired certificates
 }
 
 // Urgent reports whether a change answers an incident, so that nothing may delay it.
@@ -32,6 +34,13 @@ func Urgent(req *vaultpb.ChangeKeyRequest) bool {
 func ListDependants(ctx context.Context, c vaultpb.KeysClient, q *vaultpb.ListDependantsRequest) (d Dependants) {
 	for page, err := range client.Pages(ctx, c.ListDependants, q, func(q *vaultpb.ListDependantsRequest, at string) { q.PageToken = at }) {
 		d.Items, d.Err = append(d.Items, page.GetItems()...), err
+	}
+	d.issues = map[string]string{}
+	for _, v := range d.Items {
+		if _, asked := d.issues[v.GetKey()]; !asked && v.GetCertificates() > 0 {
+			reply, _ := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: v.GetKey()}) // a failure affects only the wording
+			d.issues[v.GetKey()] = reply.GetKey().GetIssues()
+		}
 	}
 	return d
 }

@@ -41,7 +41,7 @@ func (d Dependants) Findings() (all []Finding) {
 			stated = append(stated, subject+": "+FinishText(f)+datedFate(v))
 		}
 		all = append(all, needed(subject, v)...)
-		if details := DependantLines(v); len(details) > 0 {
+		if details := DependantLines(v, d.issues[v.GetKey()]); len(details) > 0 {
 			all = append(all, Finding{subject + " has dependants", details, true})
 		} else if v.GetRecordedSince() != nil {
 			idle = append(idle, Finding{Text: subject + " has " + noUseSince(v.GetRecordedSince())})
@@ -160,8 +160,9 @@ const whoSeesNames = "; an administrator or an auditor sees names with: "
 // UsedAfter reports whether a last use that the ledger has is a later one than that in a usage log.
 func UsedAfter(ledger, logged time.Time) bool { return ledger.Sub(logged) > dependence.LedgerSkew }
 
-// DependantLines has a line for each caller of a version, and for each other thing that needs it.
-func DependantLines(v *vaultpb.VersionDependants) (all []string) {
+// DependantLines has a line for each caller of a version, and for each other thing that needs it. issues is what the key issues, if
+// that is known.
+func DependantLines(v *vaultpb.VersionDependants, issues string) (all []string) {
 	var named *timestamppb.Timestamp
 	for _, c := range v.GetCallers() {
 		if refusedCaller(c) {
@@ -189,8 +190,11 @@ func DependantLines(v *vaultpb.VersionDependants) (all []string) {
 		all = append(all, obstacleText(v.GetHeldBy()))
 	}
 	if n := v.GetCertificates(); n > 0 {
-		all = append(all, fmt.Sprintf("%s, until %s; only an active version signs CRLs and OCSP responses",
-			plain.Count(int(n), "unexpired certificate"), plain.Date(v.GetCertificatesExpireAt().AsTime())))
+		line := plain.Count(int(n), "unexpired certificate") + ", until " + plain.Date(v.GetCertificatesExpireAt().AsTime())
+		if issues != string(fsm.IssuesSSH) {
+			line += "; only an active version signs CRLs and OCSP responses"
+		}
+		all = append(all, line)
 	}
 	for _, c := range v.GetCopies() {
 		all = append(all, "an exported copy, which no change here reaches: "+Place(c))
@@ -236,6 +240,8 @@ func Obstacles(v *vaultpb.VersionDependants, obstacles []string, since time.Time
 			text = cmp.Or(usedBy(v, since), text)
 		case o == dependence.Gap && len(v.GetGaps()) > 0:
 			text += ": " + gapCauses(v.GetGaps(), since)
+		case o == dependence.Certificates && v.GetKey() != "" && v.GetCertificates() == 0:
+			text = "it may have valid certificates from before an import or a restore"
 		case o == dependence.Certificates && v.GetCertificatesExpireAt() != nil:
 			text += " until " + plain.Date(v.GetCertificatesExpireAt().AsTime())
 		}

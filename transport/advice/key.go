@@ -43,8 +43,28 @@ func compromises(req *vaultpb.ChangeKeyRequest) bool {
 	return req.GetAction() == vaultpb.KeyAction_KEY_ACTION_COMPROMISE
 }
 
-// WhatStops looks at the key before it is compromised, and says which versions stop and what does not; empty for other changes, and if nothing stops.
+// locksOut says that the destruction of an SSH CA's version takes effect before its waiting period. It is empty for other keys.
+func locksOut(k *vaultpb.Key, version uint32) string {
+	ending := versionsIn(k, version, func(s fsm.KeyState) bool { return s == fsm.StateDeactivated })
+	if k.GetIssues() != string(fsm.IssuesSSH) || len(ending) == 0 {
+		return ""
+	}
+	undo := suggest.Command("conclave key cancel-destroy %s", k.GetName())
+	if version != 0 {
+		undo = suggest.Command("conclave key cancel-destroy %s --version %d", k.GetName(), version)
+	}
+	return fmt.Sprintf("Anyone who still uses a certificate from version %s of %s is locked out at once, when servers next refresh "+
+		"their files, and not after the waiting period.\nDuring that period, this restores their access: %s",
+		strings.Join(ending, " or "), k.GetName(), undo)
+}
+
+// WhatStops looks at the key before it is compromised, or an SSH CA before it is destroyed, and says which versions stop and what does
+// not. It is empty for other changes, and if nothing stops.
 func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKeyRequest) (string, error) {
+	if req.GetAction() == vaultpb.KeyAction_KEY_ACTION_DESTROY {
+		reply, _ := c.GetKey(ctx, &vaultpb.GetKeyRequest{Name: req.GetName()}) // the change itself reports a failure
+		return locksOut(reply.GetKey(), req.GetVersion()), nil
+	}
 	if !compromises(req) {
 		return "", nil
 	}

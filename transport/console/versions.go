@@ -111,10 +111,11 @@ type versionRow struct {
 	Steps      []step
 	Releases   bool // it is kept, and the viewer may sign it off by name
 	phases     []phase
+	issues     string // what its key issues
 }
 
 // Dependants has a line for each thing that needs the version.
-func (r versionRow) Dependants() []string { return advice.DependantLines(r.Use) }
+func (r versionRow) Dependants() []string { return advice.DependantLines(r.Use, r.issues) }
 
 // Outlook says what becomes of the version, where the rest of its row does not say so already.
 func (r versionRow) Outlook() string {
@@ -159,7 +160,7 @@ func (v *visit) listVersions(view *keyView, history []*vaultpb.Event) error {
 	var successor *timestamppb.Timestamp
 	for _, kv := range slices.Backward(view.GetVersions()) {
 		n := kv.GetVersion()
-		row := versionRow{KeyVersion: kv, Primary: n == view.GetPrimaryVersion()}
+		row := versionRow{KeyVersion: kv, Primary: n == view.GetPrimaryVersion(), issues: view.GetIssues()}
 		if n < view.GetPrimaryVersion() {
 			row.ReplacedAt = successor
 		}

@@ -144,7 +144,7 @@ func TestARefusedMachineIsNamedAndCountsAsNoUse(t *testing.T) {
 	if v.GetOtherUses() != 0 || v.GetLastUsedAt() != nil {
 		t.Errorf("the refusal counts as a use: %v", v)
 	}
-	if lines := advice.DependantLines(v); !strings.HasPrefix(lines[0], "the machine at 127.0.0.1 asked for it") {
+	if lines := advice.DependantLines(v, ""); !strings.HasPrefix(lines[0], "the machine at 127.0.0.1 asked for it") {
 		t.Errorf("the dependants are %q", lines)
 	}
 }

@@ -209,13 +209,36 @@ func (r Revocation) target(i Issuer) (fsm.Issued, error) {
 		serial = r.serial(i)
 	}
 	found, err := i.certificate(serial)
+	takenOnTrust := found.Text == "" && (r.ImportedVersion != 0 || r.IgnoreExpired) // no certificate shows which number is meant
+	if takenOnTrust && i.Record.Issues == fsm.IssuesSSH && !r.Hexadecimal {
+		if err := checkUnambiguous(r.Serial); err != nil {
+			return fsm.Issued{}, err
+		}
+	}
 	switch {
 	case r.ImportedVersion != 0 && (err != nil || (found.Certificate == nil && found.Version != r.ImportedVersion)):
 		return i.unrecorded(r.ImportedVersion, r.serial(i))
+	case errors.Is(err, guard.ErrNotFound):
+		return fsm.Issued{}, cmp.Or(i.maybeBeforeImport(serial), err)
 	case err != nil:
 		return fsm.Issued{}, err
 	}
 	return *found.Issued, nil
+}
+
+// maybeBeforeImport is the error for a serial number without a record that an imported version may have given, or nil if none can have.
+func (i Issuer) maybeBeforeImport(serial string) error {
+	var flags []string
+	for _, version := range i.importedInUse(i.State.Time()) {
+		if v, _ := i.Record.Version(version); v.State <= fsm.StateDeactivated {
+			flags = append(flags, fmt.Sprintf("--imported-version %d", version))
+		}
+	}
+	if len(flags) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: %s has no record of the serial number %.60q; if the certificate is from before the CA's import, add %s, "+
+		"or revoke it with --certificate FILE", guard.ErrNotFound, i.Key, serial, strings.Join(flags, " or "))
 }
 
 // unrecorded stands for a certificate that a version issued before its import. Its expiry is unknown, so it counts as that of the CA's
@@ -310,15 +333,18 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 		assumed = fmt.Sprintf("%s has no record of the serial number %s, and has revoked it as one that version %d issued before its import",
 			i.Key, target.Serial, r.ImportedVersion)
 	}
-	switch {
-	case errors.Is(err, errExpired):
-		return i.expired(target), nil
-	case err != nil:
+	expiry := target.NotAfter
+	switch hasExpired := expiry.Time().Before(k.now(ctx)); {
+	case err != nil && !errors.Is(err, errExpired):
 		return Certificate{}, err
-	}
-	if end := target.NotAfter.Time(); end.Before(k.now(ctx)) {
-		return Certificate{}, invalid("the certificate expired on %s and needs no revocation; a renewal may have the same key: see %s",
-			end.Format(time.RFC3339), suggest.Command("conclave ca certificates %s", i.Key))
+	case hasExpired && denied == nil && r.needsBan(i):
+		return k.banKeyOfExpired(ctx, c, id, i, r, &target)
+	case err != nil:
+		return i.expired(target), nil
+	case hasExpired:
+		renewal := "a renewal may have the same key: see " + suggest.Command("conclave ca certificates %s", i.Key)
+		return Certificate{}, invalid("the certificate expired on %s and needs no revocation; %s",
+			expiry.Time().Format(time.RFC3339), sentence(renewal, i.holderWarning(r, &target)))
 	}
 	if target, err = k.recordFor(ctx, i, r, target); err != nil {
 		return Certificate{}, err
@@ -371,16 +397,24 @@ func (k *Keeper) Revoke(ctx context.Context, c policy.Principal, id fsm.RequestI
 	}
 	var unrecorded string
 	switch {
-	case denied != nil: // a holder's word reaches only their own certificates
+	case i.Record.Issues == fsm.IssuesSSH && denied != nil: // a holder's word reaches only their own certificates
+		unrecorded = i.holderWarning(r, done.Issued)
 	case i.Record.Issues == fsm.IssuesSSH:
 		if unrecorded, err = k.finishSSH(ctx, c, i, r, done.Issued); err != nil {
 			return Certificate{}, err
 		}
 	case r.Cause == fsm.CauseKeyCompromise && len(i.importedInUse(fsm.TimeOf(k.now(ctx)))) > 0:
 		unrecorded = "a CRL cannot name a key, so also revoke any other certificate that this key got before the CA's import"
+		if denied != nil {
+			unrecorded += ", which needs an administrator or a grant of revoke-issued"
+		}
 	}
 	authority, remaining := i.revokedAuthority(c, r, done.Issued, fsm.TimeOf(k.now(ctx)))
 	done.Authority = authority
 	done.Warning = sentence(assumed, done.Warning, unrecorded, i.revokedInVain(done.Issued), remaining)
+	if r.Certificate != "" { // the record may be kept for longer than the certificate is valid: see recordFor
+		done.Issued = new(*done.Issued)
+		done.NotAfter = expiry
+	}
 	return done, nil
 }

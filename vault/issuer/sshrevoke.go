@@ -22,6 +22,8 @@ import (
 const (
 	// hexDigits is the length in hexadecimal of every serial number that the cluster gives, and of the largest one that SSH has.
 	hexDigits = 16
+	// fewestHexDigits is the length below which Vault's random serial numbers do not occur in practice: about one in a million is shorter.
+	fewestHexDigits = 12
 	// maxImportedKRL bounds the KRL entries of one CA after an import, so that its whole list fits in a reply.
 	maxImportedKRL = 4 << 20
 )
@@ -40,6 +42,17 @@ func sshSerial(i Issuer, text string) string {
 		return strconv.FormatUint(decimal, 10)
 	}
 	return text
+}
+
+// checkUnambiguous refuses digits that ssh-keygen and Vault's API may both have printed, each for another number.
+func checkUnambiguous(serial string) error {
+	serial = strings.TrimSpace(serial)
+	decimal, err := strconv.ParseUint(serial, 10, 64)
+	if err != nil || len(serial) < fewestHexDigits || len(serial) > hexDigits {
+		return nil
+	}
+	return invalid("nothing was revoked, because the serial number is ambiguous: write 0x%s if it is hexadecimal, as in Vault's API, "+
+		"or %#x if it is decimal, as in ssh-keygen and sshd's log", serial, decimal)
 }
 
 // parseSSHCertificate returns a certificate and the bytes that its signature covers.
@@ -153,13 +166,9 @@ func (k *Keeper) finishSSH(ctx context.Context, c policy.Principal, i Issuer, r 
 		warning = fmt.Sprintf("the certificate has no serial number, so servers refuse every certificate of version %d with the %s",
 			done.Version, done.KRL.Summary)
 	}
-	stolen := r.Cause == fsm.CauseKeyCompromise && len(i.withUnrecorded()) > 0
+	stolen := r.needsBan(i)
 	if stolen {
-		certificate := storedSSH(done)
-		if r.Certificate != "" {
-			certificate, _, _ = parseSSHCertificate(r.Certificate) // it has been read before
-		}
-		banned, err := k.banKey(ctx, c, i, certificate, r.Reason)
+		banned, err := k.banKey(ctx, c, i, r.sshCertificate(done), r.Reason)
 		if err != nil {
 			return "", fmt.Errorf("certificate %s is revoked, but its key is not yet, so repeat the command: %w", done.Serial, err)
 		}
@@ -172,22 +181,77 @@ func (k *Keeper) finishSSH(ctx context.Context, c policy.Principal, i Issuer, r 
 	return sentence(warning, also), err
 }
 
-// banKey puts a stolen key itself on the KRL, which is the only way to stop its certificates that have no record. certificate may be nil.
-func (k *Keeper) banKey(ctx context.Context, c policy.Principal, i Issuer, certificate *ssh.Certificate, reason string) (string, error) {
-	const remain = "the key's other certificates from before an import or a restore stay valid"
+// needsBan reports whether only an entry for the key itself can stop all certificates of a key that is reported as compromised.
+func (r Revocation) needsBan(i Issuer) bool {
+	return r.Cause == fsm.CauseKeyCompromise && len(i.withUnrecorded()) > 0
+}
+
+// sshCertificate returns the certificate that the caller gave, or else that of the record. It returns nil if there is neither.
+func (r Revocation) sshCertificate(record *fsm.Issued) *ssh.Certificate {
+	if r.Certificate == "" {
+		return storedSSH(record)
+	}
+	certificate, _, _ := parseSSHCertificate(r.Certificate) // it has been read before
+	return certificate
+}
+
+const othersStayValid = "the key's other certificates from before an import or a restore stay valid"
+
+// banOf returns the record that puts a stolen key itself on the KRL, or else says why there can be none. certificate may be nil.
+func (i Issuer) banOf(certificate *ssh.Certificate) (_ *fsm.Issued, whyNot string) {
 	if certificate == nil {
-		return remain + ", because the cluster does not know the key: repeat the command with --certificate", nil
+		return nil, othersStayValid + ", because the cluster does not know the key: repeat the command with --certificate"
 	}
 	key := certificate.Key
 	if i.isKeyOfCA(key) { // anyone can have a CA's public key certified, and its entry would lock out everybody
-		return remain + ", because it is the key of a CA; if that is stolen, see: conclave incident", nil
+		return nil, othersStayValid + ", because it is the key of a CA; if that is stolen, see: conclave incident"
 	}
 	if level := i.State.Requires(fsm.UnrecordedLevel, "revoking the key itself"); level.Code != fsm.CodeOK {
-		return remain + ", because " + level.Message + "; then repeat this command", nil
+		return nil, othersStayValid + ", because " + level.Message + "; then repeat this command"
 	}
-	ban := i.krlRecord(krl.Sections(krl.OfKey(key)), sha256.Sum256(key.Marshal()), "key "+ssh.FingerprintSHA256(key))
-	_, err := k.plane.OrderOnce(ctx, c, revocationOf(&ban, fsm.CauseKeyCompromise, reason))
+	return new(i.krlRecord(krl.Sections(krl.OfKey(key)), sha256.Sum256(key.Marshal()), "key "+ssh.FingerprintSHA256(key))), ""
+}
+
+// banKey bans a stolen key, which is the only way to stop its certificates that have no record. certificate may be nil.
+func (k *Keeper) banKey(ctx context.Context, c policy.Principal, i Issuer, certificate *ssh.Certificate, reason string) (string, error) {
+	ban, whyNot := i.banOf(certificate)
+	if ban == nil {
+		return whyNot, nil
+	}
+	_, err := k.plane.OrderOnce(ctx, c, revocationOf(ban, fsm.CauseKeyCompromise, reason))
 	return "servers also refuse the " + ban.KRL.Summary + " itself, with any certificate or none", err
+}
+
+// banKeyOfExpired bans the stolen key in a certificate that needs no revocation itself. It returns the record of the ban.
+func (k *Keeper) banKeyOfExpired(
+	ctx context.Context, c policy.Principal, id fsm.RequestID, i Issuer, r Revocation, target *fsm.Issued,
+) (Certificate, error) {
+	ban, whyNot := i.banOf(r.sshCertificate(target))
+	if ban == nil {
+		return Certificate{}, invalid("nothing was revoked: the certificate has expired, and %s", whyNot)
+	}
+	i, err := k.change(ctx, c, id, i.Key, revocationOf(ban, r.Cause, r.Reason))
+	if err != nil {
+		return Certificate{}, err
+	}
+	also, err := k.revokeCovered(ctx, c, i.Key)
+	warning := "the certificate has expired, so servers refuse the " + ban.KRL.Summary + " itself instead, with any certificate or none"
+	record := i.State.Issuers().Issued(i.Key, ban.Serial)
+	return Certificate{Issued: record, Index: k.plane.State().Applied(), Warning: sentence(warning, also, i.heldWarning())}, err
+}
+
+// holderWarning tells a holder who reports a stolen key what their word does not reach. It is empty if nothing is left to do.
+func (i Issuer) holderWarning(r Revocation, own *fsm.Issued) string {
+	if !r.needsBan(i) {
+		return ""
+	}
+	if list, err := i.revokedByKRL(); err == nil {
+		if certificate := r.sshCertificate(own); certificate != nil && list.RevokesKey(certificate.Key) {
+			return ""
+		}
+	}
+	return othersStayValid + "; to ban the key itself, ask an administrator or someone with a grant of revoke-issued to run: " +
+		suggest.Command("conclave ca revoke %s %s --cause key-compromise", i.Key, own.Serial)
 }
 
 // isKeyOfCA reports whether a public key is a version of this or any other issuer in the cluster.

@@ -66,17 +66,17 @@ func AssessVersionFinish(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, now fsm.Ti
 	return f
 }
 
-// Unexpired counts the unexpired certificates that a CA's version has issued. Revoked certificates count too, because the version must
-// still sign their revocation status.
+// Unexpired counts the unexpired certificates that a CA's version has issued. Revoked X.509 certificates count too, because the version
+// must still sign their revocation status. Nothing signs a KRL.
 type Unexpired struct {
 	Count uint64
 	Until fsm.Time
 }
 
-func countUnexpiredCertificates(s *fsm.State, name fsm.KeyName, now fsm.Time) map[fsm.Version]Unexpired {
+func countUnexpiredCertificates(s *fsm.State, k *fsm.Key, now fsm.Time) map[fsm.Version]Unexpired {
 	all := map[fsm.Version]Unexpired{}
-	for c := range s.Issuers().IssuedBy(name, "") {
-		if had := all[c.Version]; c.NotAfter.After(now) {
+	for c := range s.Issuers().IssuedBy(k.Name, "") {
+		if had := all[c.Version]; c.NotAfter.After(now) && (k.Issues != fsm.IssuesSSH || !c.Revoked()) {
 			all[c.Version] = Unexpired{had.Count + 1, max(had.Until, c.NotAfter)}
 		}
 	}
@@ -162,7 +162,8 @@ func (d *VersionDependants) obstacles(s *fsm.State, k *fsm.Key, since time.Time)
 	add(dependence.New, !since.IsZero() && k.VersionRecord(d.Version).CreatedAt.Time().After(since))
 	add(dependence.Gap, d.mayHideUses(since))
 	add(d.HeldBy, d.HeldBy != "")
-	add(dependence.Certificates, d.Certificates.Count > 0)
+	unrecorded := d.State <= fsm.StateDeactivated && !s.Issuers().UnrecordedUntil(k, k.VersionRecord(d.Version)).IsZero()
+	add(dependence.Certificates, d.Certificates.Count > 0 || unrecorded)
 	add(dependence.CloudCopy, slices.ContainsFunc(d.Copies, func(c fsm.Copy) bool {
 		return c.Cloud != "" || c.Recipient == [32]byte{} // a copy with no recorded recipient may be in a cloud too
 	}))

@@ -132,7 +132,7 @@ func (ds *Dependants) List(ctx context.Context, c policy.Principal, q Dependants
 		k := &keys.Keys[i]
 		may := func(a fsm.Action) bool { return policy.Authorize(s, c, a, fsm.Resource{Name: k.Name, Key: k}) == nil }
 		names := CanSeeCallers(s, c, k)
-		certificates := countUnexpiredCertificates(s, k.Name, fsm.TimeOf(now))
+		certificates := countUnexpiredCertificates(s, k, fsm.TimeOf(now))
 		remainders := estimateRemainingWork(k, record)
 		fates := s.Schedule().Fates(k, max(s.Time(), fsm.TimeOf(now)))
 		for _, v := range chosen[i] {

@@ -100,7 +100,7 @@ func obstructed(v *vaultpb.VersionDependants, obstacles []string, idleSince time
 	if has(dependence.Used) {
 		s.callers = advice.CallersSince(v, idleSince)
 	}
-	if has(dependence.Certificates) && len(obstacles) == 1 {
+	if has(dependence.Certificates) && len(obstacles) == 1 && v.GetCertificatesExpireAt() != nil {
 		s.until = v.GetCertificatesExpireAt().AsTime()
 	}
 	return s
