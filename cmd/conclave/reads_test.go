@@ -31,7 +31,7 @@ var unmeasured = []string{
 	"files", "grant remove", "grant rollback", "group add", "group remove", "health", "hsm change-pin", "hsm init",
 	"hsm probe", "hsm seal", "init", "join", "key activate", "key cancel-destroy", "key create", "key deactivate",
 	"key destroy", "key export", "key import", "key import-key create", "key limit", "key release", "key resume",
-	"bulk sign-off", "key compromise", "key reopen", "key sign-off",
+	"bulk sign-off", "key allow-rotation", "key compromise", "key reopen", "key sign-off",
 	"key revoke", "key rotate", "key set-class", "key set-primary", "key suspend", "key update", "key wrap-for-import",
 	"kmip client", "kmip create", "kmip hide", "kmip import", "kmip rename", "kmip restore", "kmip rotate", "kms-plugin",
 	"level raise", "lockdown lift", "lockdown start", "log-key", "login", "logout", "mac", "migrate", "node drain",

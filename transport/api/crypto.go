@@ -61,7 +61,7 @@ func (s cryptoServer) Mac(ctx context.Context, r *vaultpb.MacRequest) (*vaultpb.
 		o, err := s.vault.Crypto.MAC(ctx, c, fsm.KeyName(r.GetName()), fsm.Version(r.GetVersion()), r.GetData())
 		return &vaultpb.MacReply{
 			Key: string(o.Key), Version: uint32(o.Version), Algorithm: string(o.Algo), Mac: o.Bytes, Node: s.node, Index: o.Index,
-			Checked: r.GetChecks() != nil,
+			Checked: confirmChecks(r),
 		}, err
 	})
 }
@@ -99,7 +99,7 @@ func (s cryptoServer) Encrypt(ctx context.Context, r *vaultpb.EncryptRequest) (*
 		})
 		return &vaultpb.EncryptReply{
 			Key: string(o.Key), Version: uint32(o.Version), Algorithm: string(o.Algo), Ciphertext: o.Bytes, Node: s.node, Index: o.Index,
-			Checked: r.GetChecks() != nil,
+			Checked: confirmChecks(r),
 		}, err
 	})
 }
@@ -114,7 +114,7 @@ func (s cryptoServer) Decrypt(ctx context.Context, r *vaultpb.DecryptRequest) (*
 			Bytes: r.GetCiphertext(), Context: r.GetContext(), Bare: bareFromPB(r.GetBare()), Version: fsm.Version(r.GetVersion()), Reason: r.GetReason(),
 		})
 		return &vaultpb.DecryptReply{
-			Key: string(o.Key), Version: uint32(o.Version), Plaintext: o.Bytes, Node: s.node, Index: o.Index, Checked: r.GetChecks() != nil,
+			Key: string(o.Key), Version: uint32(o.Version), Plaintext: o.Bytes, Node: s.node, Index: o.Index, Checked: confirmChecks(r),
 		}, err
 	})
 }
@@ -131,7 +131,7 @@ func (s cryptoServer) Rewrap(ctx context.Context, r *vaultpb.RewrapRequest) (*va
 		return &vaultpb.RewrapReply{
 			Key: string(o.Key), Version: uint32(o.Version), Algorithm: string(o.Algo), Ciphertext: o.Bytes, Node: s.node, Index: o.Index,
 			FromVersion: uint32(from),
-			Checked:     r.GetChecks() != nil,
+			Checked:     confirmChecks(r),
 		}, err
 	})
 }
@@ -147,7 +147,7 @@ func (s cryptoServer) GenerateDataKey(ctx context.Context, r *vaultpb.GenerateDa
 		})
 		return &vaultpb.GenerateDataKeyReply{
 			Key: string(d.Key), Version: uint32(d.Version), Plaintext: d.Plaintext, Ciphertext: d.Bytes, Node: s.node, Index: d.Index,
-			Checked: r.GetChecks() != nil,
+			Checked: confirmChecks(r),
 		}, err
 	})
 }

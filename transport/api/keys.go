@@ -76,7 +76,7 @@ func (s keysServer) GetKey(ctx context.Context, r *vaultpb.GetKeyRequest) (*vaul
 		if err == nil {
 			err = checkKey(&k, r.GetChecks())
 		}
-		checked := r.GetChecks() != nil
+		checked := confirmChecks(r)
 		if err == nil && r.GetBrief() && !k.Destroyed() { // a tombstone has no kind, which callers then infer from other fields
 			return &vaultpb.KeyReply{Key: briefKeyToPB(&k), Index: index, Checked: checked}, nil
 		}

@@ -20,6 +20,14 @@ type checkedRequest interface {
 	GetChecks() *vaultpb.VaultChecks
 }
 
+// confirmChecks is the field checked of a reply.
+func confirmChecks(r checkedRequest) *bool {
+	if r.GetChecks() == nil {
+		return nil
+	}
+	return new(true)
+}
+
 // checkForVault makes the checks that a request for op carries, if any. It leaves a missing key to the use, which also records the attempt.
 func (a answering) checkForVault(ctx context.Context, c policy.Principal, op fsm.Action, r checkedRequest) error {
 	checks := r.GetChecks()

@@ -91,6 +91,7 @@ var outcomes = map[string]struct {
 	"hsm.ErrSignature":     {hsm.ErrSignature, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"hsm.ErrCiphertext":    {hsm.ErrCiphertext, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"hsm.ErrDevice":        {hsm.ErrDevice, outcome{kind.Unavailable, codes.Unavailable, 6}},
+	"hsm.ErrBusy":          {hsm.ErrBusy, outcome{kind.Unavailable, codes.Unavailable, 6}},
 	"hsm.ErrUnsupported":   {hsm.ErrUnsupported, outcome{kind.Unsupported, codes.Unimplemented, 2}},
 	"hsm.ErrInput":         {hsm.ErrInput, outcome{kind.InvalidArgument, codes.InvalidArgument, 2}},
 	"hsm.ErrVerify":        {hsm.ErrVerify, outcome{kind.NotVerified, codes.InvalidArgument, 9}},

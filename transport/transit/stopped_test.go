@@ -202,7 +202,7 @@ func (o oneKey) Invoke(_ context.Context, _ string, _, reply any, _ ...grpc.Call
 			reply.Names = []string{o.key.GetName()}
 		}
 	case *vaultpb.KeyReply:
-		reply.Key, reply.Checked = o.key, true
+		reply.Key, reply.Checked = o.key, new(true)
 	}
 	return nil
 }

@@ -6419,7 +6419,7 @@ type KeyReply struct {
 	// From ImportKey: nodes that could not try the key. From CreateKey, ImportKey, UpdateKey and SetKeyClass: a date that endangers funds.
 	// From ChangeKey: deactivated versions of an SSH CA that servers still trust.
 	Warnings      []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	Checked       bool     `protobuf:"varint,30,opt,name=checked,proto3" json:"checked,omitempty"` // the request's checks were made, and have passed
+	Checked       *bool    `protobuf:"varint,30,opt,name=checked,proto3,oneof" json:"checked,omitempty"` // absent unless the request had checks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6497,8 +6497,8 @@ func (x *KeyReply) GetWarnings() []string {
 }
 
 func (x *KeyReply) GetChecked() bool {
-	if x != nil {
-		return x.Checked
+	if x != nil && x.Checked != nil {
+		return *x.Checked
 	}
 	return false
 }
@@ -7101,8 +7101,8 @@ type KeyVersion struct {
 	TrustedUntil *timestamppb.Timestamp `protobuf:"bytes,96,opt,name=trusted_until,json=trustedUntil,proto3" json:"trusted_until,omitempty"`
 	// Of a moved version: open, passed or failed; or trimmed, if the source no longer had it. Only a version that has passed can be used.
 	Proof         string `protobuf:"bytes,100,opt,name=proof,proto3" json:"proof,omitempty"`
-	Witness       string `protobuf:"bytes,101,opt,name=witness,proto3" json:"witness,omitempty"`                      // see RecordProofRequest
-	PublicKey     []byte `protobuf:"bytes,102,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"` // DER SubjectPublicKeyInfo; only with GetKeyRequest.stored
+	Witness       string `protobuf:"bytes,101,opt,name=witness,proto3" json:"witness,omitempty"`                            // see RecordProofRequest
+	PublicKey     []byte `protobuf:"bytes,102,opt,name=public_key,json=publicKey,proto3,oneof" json:"public_key,omitempty"` // DER SubjectPublicKeyInfo; only with GetKeyRequest.stored
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10523,7 +10523,7 @@ type MacReply struct {
 	Mac           []byte                 `protobuf:"bytes,4,opt,name=mac,proto3" json:"mac,omitempty"`
 	Node          string                 `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
 	Index         uint64                 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
-	Checked       bool                   `protobuf:"varint,30,opt,name=checked,proto3" json:"checked,omitempty"` // the request's checks were made, and have passed
+	Checked       *bool                  `protobuf:"varint,30,opt,name=checked,proto3,oneof" json:"checked,omitempty"` // absent unless the request had checks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10601,8 +10601,8 @@ func (x *MacReply) GetIndex() uint64 {
 }
 
 func (x *MacReply) GetChecked() bool {
-	if x != nil {
-		return x.Checked
+	if x != nil && x.Checked != nil {
+		return *x.Checked
 	}
 	return false
 }
@@ -10832,7 +10832,7 @@ type EncryptReply struct {
 	Ciphertext    []byte `protobuf:"bytes,4,opt,name=ciphertext,proto3" json:"ciphertext,omitempty"`
 	Node          string `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
 	Index         uint64 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
-	Checked       bool   `protobuf:"varint,30,opt,name=checked,proto3" json:"checked,omitempty"` // the request's checks were made, and have passed
+	Checked       *bool  `protobuf:"varint,30,opt,name=checked,proto3,oneof" json:"checked,omitempty"` // absent unless the request had checks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10910,8 +10910,8 @@ func (x *EncryptReply) GetIndex() uint64 {
 }
 
 func (x *EncryptReply) GetChecked() bool {
-	if x != nil {
-		return x.Checked
+	if x != nil && x.Checked != nil {
+		return *x.Checked
 	}
 	return false
 }
@@ -11019,7 +11019,7 @@ type DecryptReply struct {
 	Plaintext     []byte                 `protobuf:"bytes,3,opt,name=plaintext,proto3" json:"plaintext,omitempty"`
 	Node          string                 `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`
 	Index         uint64                 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
-	Checked       bool                   `protobuf:"varint,30,opt,name=checked,proto3" json:"checked,omitempty"` // the request's checks were made, and have passed
+	Checked       *bool                  `protobuf:"varint,30,opt,name=checked,proto3,oneof" json:"checked,omitempty"` // absent unless the request had checks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11090,8 +11090,8 @@ func (x *DecryptReply) GetIndex() uint64 {
 }
 
 func (x *DecryptReply) GetChecked() bool {
-	if x != nil {
-		return x.Checked
+	if x != nil && x.Checked != nil {
+		return *x.Checked
 	}
 	return false
 }
@@ -11205,7 +11205,7 @@ type RewrapReply struct {
 	Node          string                 `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
 	Index         uint64                 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
 	FromVersion   uint32                 `protobuf:"varint,7,opt,name=from_version,json=fromVersion,proto3" json:"from_version,omitempty"` // version of the old ciphertext
-	Checked       bool                   `protobuf:"varint,30,opt,name=checked,proto3" json:"checked,omitempty"`                           // the request's checks were made, and have passed
+	Checked       *bool                  `protobuf:"varint,30,opt,name=checked,proto3,oneof" json:"checked,omitempty"`                     // absent unless the request had checks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11290,8 +11290,8 @@ func (x *RewrapReply) GetFromVersion() uint32 {
 }
 
 func (x *RewrapReply) GetChecked() bool {
-	if x != nil {
-		return x.Checked
+	if x != nil && x.Checked != nil {
+		return *x.Checked
 	}
 	return false
 }
@@ -11388,7 +11388,7 @@ type GenerateDataKeyReply struct {
 	Ciphertext    []byte                 `protobuf:"bytes,4,opt,name=ciphertext,proto3" json:"ciphertext,omitempty"` // the encrypted data key; pass it to Decrypt
 	Node          string                 `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
 	Index         uint64                 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
-	Checked       bool                   `protobuf:"varint,30,opt,name=checked,proto3" json:"checked,omitempty"` // the request's checks were made, and have passed
+	Checked       *bool                  `protobuf:"varint,30,opt,name=checked,proto3,oneof" json:"checked,omitempty"` // absent unless the request had checks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11466,8 +11466,8 @@ func (x *GenerateDataKeyReply) GetIndex() uint64 {
 }
 
 func (x *GenerateDataKeyReply) GetChecked() bool {
-	if x != nil {
-		return x.Checked
+	if x != nil && x.Checked != nil {
+		return *x.Checked
 	}
 	return false
 }
@@ -34044,15 +34044,17 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\tpermitted\x18\t \x03(\tR\tpermitted\x12\x14\n" +
 	"\x05index\x18\n" +
 	" \x01(\x04R\x05index\x12\x12\n" +
-	"\x04kind\x18\v \x01(\tR\x04kind\"\x96\x02\n" +
+	"\x04kind\x18\v \x01(\tR\x04kind\"\xa7\x02\n" +
 	"\bKeyReply\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.conclave.vault.v1.KeyR\x03key\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12G\n" +
 	"\x0estill_admitted\x18\x03 \x03(\v2 .conclave.vault.v1.StillAdmittedR\rstillAdmitted\x12(\n" +
 	"\x10same_private_key\x18\x04 \x03(\tR\x0esamePrivateKey\x12!\n" +
 	"\fstolen_twins\x18\x05 \x03(\rR\vstolenTwins\x12\x1a\n" +
-	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12\x18\n" +
-	"\achecked\x18\x1e \x01(\bR\achecked\"Q\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12\x1d\n" +
+	"\achecked\x18\x1e \x01(\bH\x00R\achecked\x88\x01\x01B\n" +
+	"\n" +
+	"\b_checked\"Q\n" +
 	"\rStillAdmitted\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\tR\athrough\x12\x12\n" +
@@ -34116,7 +34118,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bversions\x18\x06 \x01(\rR\bversions\"<\n" +
 	"\x0eSkippedControl\x12\x18\n" +
 	"\acontrol\x18\x01 \x01(\tR\acontrol\x12\x10\n" +
-	"\x03why\x18\x02 \x01(\tR\x03why\"\xc4\x0e\n" +
+	"\x03why\x18\x02 \x01(\tR\x03why\"\xd8\x0e\n" +
 	"\n" +
 	"KeyVersion\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
@@ -34165,9 +34167,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\bstanding\x18V \x01(\tR\bstanding\x12?\n" +
 	"\rtrusted_until\x18` \x01(\v2\x1a.google.protobuf.TimestampR\ftrustedUntil\x12\x14\n" +
 	"\x05proof\x18d \x01(\tR\x05proof\x12\x18\n" +
-	"\awitness\x18e \x01(\tR\awitness\x12\x1d\n" +
+	"\awitness\x18e \x01(\tR\awitness\x12\"\n" +
 	"\n" +
-	"public_key\x18f \x01(\fR\tpublicKey\"\x83\x01\n" +
+	"public_key\x18f \x01(\fH\x00R\tpublicKey\x88\x01\x01B\r\n" +
+	"\v_public_key\"\x83\x01\n" +
 	"\bUseLimit\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x01 \x01(\x04R\n" +
@@ -34431,15 +34434,17 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04data\x18\x02 \x01(\fH\x00R\x04data\x88\x01\x01\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\rR\aversion\x126\n" +
 	"\x06checks\x18\x1e \x01(\v2\x1e.conclave.vault.v1.VaultChecksR\x06checksB\a\n" +
-	"\x05_data\"\xaa\x01\n" +
+	"\x05_data\"\xbb\x01\n" +
 	"\bMacReply\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1c\n" +
 	"\talgorithm\x18\x03 \x01(\tR\talgorithm\x12\x10\n" +
 	"\x03mac\x18\x04 \x01(\fR\x03mac\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\tR\x04node\x12\x14\n" +
-	"\x05index\x18\x06 \x01(\x04R\x05index\x12\x18\n" +
-	"\achecked\x18\x1e \x01(\bR\achecked\"\x96\x01\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index\x12\x1d\n" +
+	"\achecked\x18\x1e \x01(\bH\x00R\achecked\x88\x01\x01B\n" +
+	"\n" +
+	"\b_checked\"\x96\x01\n" +
 	"\x10VerifyMacRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x10\n" +
@@ -34460,7 +34465,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\f\n" +
 	"\n" +
-	"_plaintext\"\xbc\x01\n" +
+	"_plaintext\"\xcd\x01\n" +
 	"\fEncryptReply\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1c\n" +
@@ -34469,8 +34474,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"ciphertext\x18\x04 \x01(\fR\n" +
 	"ciphertext\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\tR\x04node\x12\x14\n" +
-	"\x05index\x18\x06 \x01(\x04R\x05index\x12\x18\n" +
-	"\achecked\x18\x1e \x01(\bR\achecked\"\xe1\x02\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index\x12\x1d\n" +
+	"\achecked\x18\x1e \x01(\bH\x00R\achecked\x88\x01\x01B\n" +
+	"\n" +
+	"\b_checked\"\xe1\x02\n" +
 	"\x0eDecryptRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -34483,14 +34490,16 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06checks\x18\x1e \x01(\v2\x1e.conclave.vault.v1.VaultChecksR\x06checks\x1a:\n" +
 	"\fContextEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9c\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xad\x01\n" +
 	"\fDecryptReply\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1c\n" +
 	"\tplaintext\x18\x03 \x01(\fR\tplaintext\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\tR\x04node\x12\x14\n" +
-	"\x05index\x18\x05 \x01(\x04R\x05index\x12\x18\n" +
-	"\achecked\x18\x1e \x01(\bR\achecked\"\xfe\x02\n" +
+	"\x05index\x18\x05 \x01(\x04R\x05index\x12\x1d\n" +
+	"\achecked\x18\x1e \x01(\bH\x00R\achecked\x88\x01\x01B\n" +
+	"\n" +
+	"\b_checked\"\xfe\x02\n" +
 	"\rRewrapRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -34505,7 +34514,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06checks\x18\x1e \x01(\v2\x1e.conclave.vault.v1.VaultChecksR\x06checks\x1a:\n" +
 	"\fContextEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xde\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xef\x01\n" +
 	"\vRewrapReply\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1c\n" +
@@ -34515,8 +34524,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"ciphertext\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\tR\x04node\x12\x14\n" +
 	"\x05index\x18\x06 \x01(\x04R\x05index\x12!\n" +
-	"\ffrom_version\x18\a \x01(\rR\vfromVersion\x12\x18\n" +
-	"\achecked\x18\x1e \x01(\bR\achecked\"\xcd\x02\n" +
+	"\ffrom_version\x18\a \x01(\rR\vfromVersion\x12\x1d\n" +
+	"\achecked\x18\x1e \x01(\bH\x00R\achecked\x88\x01\x01B\n" +
+	"\n" +
+	"\b_checked\"\xcd\x02\n" +
 	"\x16GenerateDataKeyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12P\n" +
 	"\acontext\x18\x02 \x03(\v26.conclave.vault.v1.GenerateDataKeyRequest.ContextEntryR\acontext\x12\x18\n" +
@@ -34526,7 +34537,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x06checks\x18\x1e \x01(\v2\x1e.conclave.vault.v1.VaultChecksR\x06checks\x1a:\n" +
 	"\fContextEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc4\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd5\x01\n" +
 	"\x14GenerateDataKeyReply\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1c\n" +
@@ -34535,8 +34546,10 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"ciphertext\x18\x04 \x01(\fR\n" +
 	"ciphertext\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\tR\x04node\x12\x14\n" +
-	"\x05index\x18\x06 \x01(\x04R\x05index\x12\x18\n" +
-	"\achecked\x18\x1e \x01(\bR\achecked\"Q\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index\x12\x1d\n" +
+	"\achecked\x18\x1e \x01(\bH\x00R\achecked\x88\x01\x01B\n" +
+	"\n" +
+	"\b_checked\"Q\n" +
 	"\x1bGetTangAdvertisementRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -38061,6 +38074,8 @@ func file_transport_vaultpb_vault_proto_init() {
 	}
 	file_transport_vaultpb_vault_proto_msgTypes[15].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[42].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[71].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[76].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[107].OneofWrappers = []any{
 		(*Item_Sign)(nil),
 		(*Item_Verify)(nil),
@@ -38090,7 +38105,12 @@ func file_transport_vaultpb_vault_proto_init() {
 	}
 	file_transport_vaultpb_vault_proto_msgTypes[110].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[114].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[115].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[118].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[119].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[121].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[123].OneofWrappers = []any{}
+	file_transport_vaultpb_vault_proto_msgTypes[125].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[168].OneofWrappers = []any{}
 	file_transport_vaultpb_vault_proto_msgTypes[210].OneofWrappers = []any{
 		(*ReplayUsesRequest_Grants)(nil),

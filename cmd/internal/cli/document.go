@@ -59,11 +59,20 @@ func DocumentOf(v any) (Object, error) {
 	return Object{{"value", tree}}, nil
 }
 
+// isUnrequested reports whether a field answers something that no command asks for. Its empty value would read as a result that failed
+// a check, or as a version without a public key.
+func isUnrequested(f protoreflect.FieldDescriptor) bool {
+	return f.HasOptionalKeyword() && (f.Name() == "checked" || f.Name() == "public_key")
+}
+
 // Message lists every field in the order of its number, set or not.
 func Message(m protoreflect.Message) Object {
 	fields := m.Descriptor().Fields()
 	o := make(Object, 0, fields.Len())
 	for i := range fields.Len() {
+		if isUnrequested(fields.Get(i)) {
+			continue
+		}
 		o = append(o, member{string(fields.Get(i).Name()), fieldValue(m, fields.Get(i))})
 	}
 	return o

@@ -80,6 +80,7 @@ var usual = map[string]string{
 	"index": "", "revision": "", "uses_known_since": "",
 	"dev": "false", "held": "false", "public_only": "false", "more": "false", "modified": "false", "mfa": "false", "exact": "false", "decrypt_while_suspended": "false", "exportable": "no",
 	"derived": "false", "convergent": "false", "no_rotation": "false", "kind": "ordinary", "decoy": "false",
+	"move_complete": "false",
 	"epoch": "1", "version": "0", "rotate_uses": "0", "threshold": "0", "master_generation": "0", "wallets": "0",
 }
 
