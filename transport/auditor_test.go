@@ -27,7 +27,7 @@ import (
 
 // readable are the methods that an auditor may call. All others of the API, those to come included, are refused him.
 var readable = []string{
-	"ResolveKey", "ListDependants", "ListCalendar", "ListOwnCredentials", "GetRetirement",
+	"ResolveKey", "ListDependants", "ListCalendar", "ListOwnCredentials", "GetRetirement", "ListKeyNames",
 	"GetKey", "ListKeys", "KeyHistory", "GetPublicKey", "GetClass", "ListClasses", "CheckClass", "Status", "ListNodes", "ListCertificates", "ListEvents", "ReadRecords", "TreeHeads", "GetCheckpoint", "ProveKey", "ListUses", "GetAuthority",
 	"ListTrusted", "ListTokens", "ListGrants", "ListGrantChanges", "ListGroups", "Explain", "WhoCan", "ReplayUses", "ListApprovals", "ListRequests", "GetRequest", "ListLockdowns", "GetMinutes", "GetSelf",
 	"GetIssuer", "ListIssuers", "GetIssued", "ListIssued", "GetPublished", "CheckKeyChange", "ProveEvents",

@@ -2,6 +2,7 @@ package vault
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -39,33 +40,32 @@ const maxAnswer = 8 << 10
 
 // TryVersion returns the version's answer, and whether it accepts the source's. It is one use of the version. An error says nothing
 // about the version, so the caller may try again.
-func (cr *Crypto) TryVersion(ctx context.Context, c policy.Principal, t Trial) (answer []byte, accepted bool, err error) {
-	if t.Version == 0 || len(t.Answer) > maxAnswer {
-		return nil, false, fmt.Errorf("%w: a trial needs a version, and an answer of at most %d bytes", control.ErrInvalid, maxAnswer)
-	}
+func (cr *Crypto) TryVersion(ctx context.Context, c policy.Principal, t Trial) (answer Output, accepted bool, err error) {
 	k, _, err := cr.plane.Key(ctx, c, t.Name)
 	if err != nil {
-		return nil, false, err
+		return Output{}, false, err
 	}
+	if len(t.Answer) > maxAnswer {
+		return Output{}, false, fmt.Errorf("%w: an answer has at most %d bytes", control.ErrInvalid, maxAnswer)
+	}
+	t.Version = cmp.Or(t.Version, k.Primary)
 	trial, movable := trials[hsm.Algorithm(k.Algorithm).Family()]
 	if !movable {
-		return nil, false, fmt.Errorf("%w: a key for %s has no answer to a sample", guard.ErrWrongKey, k.Algorithm)
+		return Output{}, false, fmt.Errorf("%w: a key for %s has no answer to a sample", guard.ErrWrongKey, k.Algorithm)
 	}
 	req := guard.Request{
 		Caller: c, Op: trial.op, PartOf: fsm.ActionProve, Name: t.Name, Version: t.Version, Bytes: uint64(len(fsm.MoveSample)),
 		Reason: "proof of a moved version", // tells an auditor why a version was used before its activation
 	}
-	_, err = cr.guard.Use(ctx, req, func(ctx context.Context, k guard.Key, s guard.Selected) (err error) {
-		answer, err = trial.try(t, ctx, cr, k, s)
-		if accepted = err == nil; errors.Is(err, hsm.ErrVerify) && answer != nil {
+	s, err := cr.guard.Use(ctx, req, func(ctx context.Context, k guard.Key, s guard.Selected) (err error) {
+		answer.Bytes, err = trial.try(t, ctx, cr, k, s)
+		if accepted = err == nil; errors.Is(err, hsm.ErrVerify) && answer.Bytes != nil {
 			return nil
 		}
 		return err
 	})
-	if err != nil {
-		return nil, false, err
-	}
-	return answer, accepted, nil
+	answer, err = finish(answer, s, err)
+	return answer, accepted && err == nil, err
 }
 
 // checkSample turns the result of a decryption into the verdict on the source's answer.

@@ -99,8 +99,8 @@ func TestATrialTellsTheSourcesAnswerFromAnother(t *testing.T) {
 		wrong[len(wrong)-1] ^= 1
 		for _, answer := range [][]byte{source.answer, wrong, source.answer[:5], nil} {
 			own, accepted, err := node.Crypto.TryVersion(t.Context(), w.Admin, vault.Trial{Name: name, Version: 3, Answer: answer})
-			if err != nil || accepted != bytes.Equal(answer, source.answer) || !source.accepts(own) {
-				t.Errorf("%s, given %x: accepted is %t, and its own answer is %x: %v", name, answer, accepted, own, err)
+			if err != nil || accepted != bytes.Equal(answer, source.answer) || !source.accepts(own.Bytes) {
+				t.Errorf("%s, given %x: accepted is %t, and its own answer is %x: %v", name, answer, accepted, own.Bytes, err)
 			}
 		}
 		trial := vault.Trial{Name: name, Version: 3, Answer: source.answer}

@@ -78,7 +78,7 @@ part helm-recovery "the chart's pods come back from a lost majority and from a t
   package=interop/kubernetes tests="TestThePodsRecover" containers="TestThePodsRecover"
 part pkcs11 "OpenSSL, OpenSC, OpenSSH, jarsigner and osslsigncode sign through conclave p11" \
   package=interop/pkcs11 \
-  tests="TestThePageOnTheToken TestThePageOnSSH TestEveryMechanism TestProgramsSignThroughFailovers TestJavaServesTLS13ThroughRestarts" \
+  tests="TestThePageOnTheToken TestThePageOnSSH TestEveryMechanism TestProgramsSignThroughFailovers TestJavaServesTLS13ThroughRestarts TestAJarVerifiesUnderBothRoots" \
   install="$p11_kit $signers $sshd_libraries" unpack="openssh-server:sshd"
 part cosign "an image (cosign), a Debian package, a jar and a Windows program are signed with an approval" \
   package=interop/pkcs11 tests="TestThePagesOnReleases" \

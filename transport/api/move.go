@@ -16,7 +16,7 @@ func (s keysServer) TryVersion(ctx context.Context, r *vaultpb.TryVersionRequest
 		answer, accepted, err := s.vault.Crypto.TryVersion(ctx, c, vault.Trial{
 			Name: fsm.KeyName(r.GetName()), Version: fsm.Version(r.GetVersion()), Answer: r.GetAnswer(), Scheme: hsm.Scheme(r.GetScheme()),
 		})
-		return &vaultpb.TryVersionReply{Answer: answer, Accepted: accepted}, err
+		return &vaultpb.TryVersionReply{Answer: answer.Bytes, Accepted: accepted, Index: answer.Index}, err
 	})
 }
 

@@ -799,6 +799,7 @@ type TryVersionReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Answer        []byte                 `protobuf:"bytes,1,opt,name=answer,proto3" json:"answer,omitempty"`      // this version's answer, which the source can check
 	Accepted      bool                   `protobuf:"varint,2,opt,name=accepted,proto3" json:"accepted,omitempty"` // the source's answer decrypts to the sample, or verifies
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -845,6 +846,13 @@ func (x *TryVersionReply) GetAccepted() bool {
 		return x.Accepted
 	}
 	return false
+}
+
+func (x *TryVersionReply) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
 }
 
 type RecordProofRequest struct {
@@ -33478,10 +33486,11 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x16\n" +
 	"\x06answer\x18\x03 \x01(\fR\x06answer\x12\x16\n" +
-	"\x06scheme\x18\x04 \x01(\tR\x06scheme\"E\n" +
+	"\x06scheme\x18\x04 \x01(\tR\x06scheme\"[\n" +
 	"\x0fTryVersionReply\x12\x16\n" +
 	"\x06answer\x18\x01 \x01(\fR\x06answer\x12\x1a\n" +
-	"\baccepted\x18\x02 \x01(\bR\baccepted\"\x93\x01\n" +
+	"\baccepted\x18\x02 \x01(\bR\baccepted\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\x93\x01\n" +
 	"\x12RecordProofRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
