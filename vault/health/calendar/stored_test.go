@@ -42,6 +42,7 @@ var exemptDates = map[string]string{
 		Session.FactorUntil OpenRescue.Until`,
 	"nodes renew it all the time":                     "Grace.AskedAt Grace.At",
 	"its holder chose it, and others enforce it":      "Issued.NotAfter KeyVersion.IssuedUntil Allowance.Expires",
+	"the certificates that it covers expire by then":  "KeyVersion.TrustedUntil",
 	"the record is forgotten then, and nothing stops": "withdrawal.Until",
 }
 

@@ -108,7 +108,8 @@ func parse[T any](answer string, by func([]byte, ...protocol.ParseOption) (*T, e
 	if len(answer) > maxAnswer {
 		return nil, fmt.Errorf("%w: the answer of a security key has at most %d bytes", control.ErrInvalid, maxAnswer)
 	}
-	parsed, err := by([]byte(answer))
+	// Some authenticators in use do not sort the keys of their CBOR maps.
+	parsed, err := by([]byte(answer), protocol.WithResponsePolicy(protocol.ResponsePolicy{AllowNonCanonicalKeyOrder: true}))
 	if err != nil {
 		return nil, fmt.Errorf("%w: this is not a response from a security key: %s", control.ErrInvalid, why(err))
 	}
