@@ -81,7 +81,7 @@ var usual = map[string]string{
 	"dev": "false", "held": "false", "public_only": "false", "more": "false", "modified": "false", "mfa": "false", "exact": "false", "decrypt_while_suspended": "false", "exportable": "no",
 	"derived": "false", "convergent": "false", "no_rotation": "false", "kind": "ordinary", "decoy": "false",
 	"move_complete": "false",
-	"epoch": "1", "version": "0", "rotate_uses": "0", "threshold": "0", "master_generation": "0", "wallets": "0",
+	"epoch":         "1", "version": "0", "rotate_uses": "0", "threshold": "0", "master_generation": "0", "wallets": "0",
 }
 
 // brief is an answer without what is empty, as usual, or for programs.
