@@ -8,7 +8,7 @@ import (
 )
 
 // An SSH CA may have signed certificates that the state has no record of: before its import, or in log entries that a restore has lost.
-// This file has the two things that the state keeps for them: a replaced version stays trusted, and a revocation can consist of KRL entries.
+// The state keeps two things for them: a replaced version stays trusted, and a revocation can consist of KRL entries.
 
 const (
 	// KRLSerialPrefix begins the serial number of a record that holds a KRLPart. It sorts after the decimal numbers of certificates.

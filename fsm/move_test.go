@@ -10,7 +10,7 @@ import (
 
 const (
 	movedKey   fsm.KeyName = "f/moved"
-	moveSource             = "vault/transit/moved"
+	moveSource string      = "vault/transit/moved"
 )
 
 // moving is a cluster into which movedKey is being moved.

@@ -22,7 +22,9 @@ func (s keysServer) TryVersion(ctx context.Context, r *vaultpb.TryVersionRequest
 
 // RecordProof implements vaultpb.KeysServer.
 func (s keysServer) RecordProof(ctx context.Context, r *vaultpb.RecordProofRequest) (*vaultpb.KeyReply, error) {
-	step := fsm.RecordProof{Name: fsm.KeyName(r.GetName()), Version: fsm.Version(r.GetVersion()), Passed: r.GetPassed(), Witness: r.GetWitness()}
+	step := fsm.RecordProof{
+		Name: fsm.KeyName(r.GetName()), Version: fsm.Version(r.GetVersion()), Passed: r.GetPassed(), Witness: r.GetWitness(),
+	}
 	return s.advanceMove(ctx, r.GetRequestId(), step.Name, step)
 }
 

@@ -49,7 +49,7 @@ func normalAccount(value string) (string, error) {
 		!strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) })
 	if value == "" || len(value) > maxAccount || !readable || strings.ContainsAny(value, ",*?") || value[0] == '!' {
 		return "", fmt.Errorf("%.80q is not a valid account name: use up to %d bytes of printable text, without a comma, a wildcard or a "+
-			"leading !", value, maxAccount)
+			"leading exclamation mark", value, maxAccount)
 	}
 	return value, nil
 }
