@@ -25,6 +25,9 @@ var laterEvents = []fsm.Event{
 	{Action: fsm.ActionSignOff, Subject: "key/pay/k", Version: 1, Detail: "folder=pay retirement=7 destroy_from=2030-05-01T00:00:00Z"},
 	{Action: "key.continue-retirement", Subject: "cluster", To: fsm.RetirementDone, Detail: "folder=pay retirement=7 versions=1000"},
 	{Action: fsm.ActionCancelRetirement, Subject: "cluster", Detail: "folder=pay retirement=9"},
+	{Action: fsm.ActionProve, Subject: "key/pay/k", Version: 2, From: "pre-active", To: "active", Detail: "proof=passed"},
+	{Action: "key.complete-move", Subject: "key/pay/k"},
+	{Action: "key.allow-rotation", Subject: "key/pay/k", Detail: "source_version=2"},
 }
 
 // transition is the part of the corpus's frozen format that leads to events.
