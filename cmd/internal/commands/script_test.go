@@ -170,7 +170,7 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 
 // steer changes what the cluster is like: cluster join|down|freeze|up NODE, cluster orphan|crowd|settled, cluster flip|rewrite|lose|unreadable NODE LEAF. cluster certified waits for
 // the nodes' certificates, and cluster enrol has custodians sign for all members first.
-// cluster tick waits for the nodes' clock, which counts whole seconds.
+// cluster tick waits for the nodes' clock, which counts whole seconds. cluster used KEY waits until the state has a use of its version 1.
 func steer(ts *testscript.TestScript, neg bool, args []string) {
 	c := ts.Value(clusterKey{}).(*testCluster)
 	moves := map[string]func(fsm.NodeID){"down": c.Down, "freeze": c.Freeze, "up": c.Up, "join": func(id fsm.NodeID) { c.Join(id) }}
@@ -178,6 +178,14 @@ func steer(ts *testscript.TestScript, neg bool, args []string) {
 	switch {
 	case !neg && len(args) == 2 && moves[args[0]] != nil:
 		moves[args[0]](fsm.NodeID(args[1]))
+	case !neg && len(args) == 2 && args[0] == "used":
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		_, err := c.Nodes()[0].Replica.WaitFor(ctx, func(s *fsm.State) bool {
+			use, _ := s.Ledger().Record(s.KeyRecord(fsm.KeyName(args[1])).ID).Version(1)
+			return !use.LastUsed.IsZero()
+		})
+		ts.Check(err)
 	case !neg && len(args) == 1 && waits[args[0]] != nil:
 		waits[args[0]]()
 	case !neg && len(args) == 1:
