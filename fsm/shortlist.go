@@ -206,7 +206,7 @@ type KeyWalk struct {
 }
 
 // Walk yields the keys that w selects, sorted by name. A yielded key and its Versions are valid only until the next iteration. To keep a
-// key for longer, get it from KeyRecord.
+// key for longer, call Retained.
 func (s *State) Walk(w KeyWalk) iter.Seq[*Key] {
 	return func(yield func(*Key) bool) {
 		var buffer Key

@@ -160,6 +160,16 @@ func (p *storedKey) unpack(room *Key) *Key {
 	return room
 }
 
+// Retained returns a copy of a key that State.Walk has yielded, which stays valid after the walk has gone on. Only the versions of a packed
+// key are in the walk's buffer, so those of a large key are not copied.
+func (k *Key) Retained() Key {
+	kept := *k
+	if len(k.Versions) <= maxPackedVersions {
+		kept.Versions = slices.Clone(k.Versions)
+	}
+	return kept
+}
+
 // algorithm returns the key's algorithm without unpacking the key, because every increment of a backup asks for the algorithm of each key.
 func (p *storedKey) algorithm() string {
 	if p.extras != nil && p.extras.full != nil {

@@ -32,13 +32,13 @@ func (ks *Keys) Names(ctx context.Context, c policy.Principal, folder, after str
 	walk := fsm.KeyWalk{Prefix: prefix, After: fsm.KeyName(prefix + after), Wanted: func(name fsm.KeyName) bool {
 		return !strings.Contains(string(name[len(prefix):]), "/")
 	}}
-	cluster, perhaps := s.Cluster(), policy.Sieve(s, c, fsm.ReadKey)
+	cluster, readable := s.Cluster(), policy.Readable(s, c)
 	page, size, looked := NamePage{Index: s.Applied()}, int(min(cmp.Or(limit, maxNames), maxNames)), 0
 	for k := range s.Walk(walk) {
 		if looked++; looked%control.MaxPage == 0 && ctx.Err() != nil {
 			return NamePage{}, ctx.Err()
 		}
-		if !perhaps(k) || policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Key: k}) != nil {
+		if !readable(k) {
 			continue
 		}
 		name := string(k.Name[len(prefix):])
@@ -57,20 +57,22 @@ func (ks *Keys) Names(ctx context.Context, c policy.Principal, folder, after str
 	return page, nil
 }
 
-// newOutline returns a filter that keeps the keys which stand for Vault's mounts: each issuer, and the first other key of each folder.
-func newOutline() func(*fsm.Key) bool {
-	seen := map[fsm.KeyName]bool{}
-	return func(k *fsm.Key) bool {
-		if k.Issues != "" {
-			return true
-		}
-		folder := k.Name[:strings.LastIndexByte(string(k.Name), '/')+1]
-		if seen[folder] {
-			return false
-		}
-		seen[folder], _ = ListsKey(k)
-		return seen[folder]
+// outline chooses the keys that stand for Vault's mounts: each issuer, and the first other key of each folder. It holds the folders that
+// have their key.
+type outline map[fsm.KeyName]bool
+
+func folderOf(k *fsm.Key) fsm.KeyName { return k.Name[:strings.LastIndexByte(string(k.Name), '/')+1] }
+
+// covers reports whether a key would add nothing, so that it need not be authorised.
+func (o outline) covers(k *fsm.Key) bool { return k.Issues == "" && o[folderOf(k)] }
+
+// add reports whether a key that is not covered belongs to the outline.
+func (o outline) add(k *fsm.Key) bool {
+	if k.Issues != "" {
+		return true
 	}
+	o[folderOf(k)], _ = ListsKey(k)
+	return o[folderOf(k)]
 }
 
 // ListsKey reports whether a key exists for Vault's clients, and whether its primary version's own state lets them use it.

@@ -143,13 +143,13 @@ func (f KeyFilter) sortedPage(
 // it applies the filter. The exception is a caller who may read the lifecycle log: they can see all names and states anyway, so those
 // filters may come first. visit must not retain the key (see State.Walk).
 func (f KeyFilter) eachMatch(ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, visit func(*fsm.Key)) error {
-	named, perhaps := f.named(), policy.Sieve(s, c, fsm.ReadKey)
+	named, readable := f.named(), policy.Readable(s, c)
 	readsLog, looked := policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil, 0
 	for k := range s.Walk(f.walk(s, now, "", readsLog)) {
 		if looked++; looked%control.MaxPage == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if (readsLog && !f.inState(*k)) || !perhaps(k) || policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Key: k}) != nil {
+		if (readsLog && !f.inState(*k)) || !readable(k) {
 			continue
 		}
 		if named(k.Name) && f.matches(*k) && f.due(s, now, k) {

@@ -322,7 +322,7 @@ type KeyFilter struct {
 	Contains   []string      // parts of the name, in either case
 	DueWithin  time.Duration // one of its coming dates is so soon; 0: any key
 	OrderBy    string        // one of keyOrders, after a "-" in reverse; empty: by name, without counting
-	Outline    bool          // see newOutline; it cannot be combined with OrderBy
+	Outline    bool          // see outline; it cannot be combined with OrderBy
 
 	// endingWithin lets the list leave out keys that have no loss of use so long before or after now; 0: it may not.
 	endingWithin time.Duration
@@ -465,22 +465,22 @@ func (ks *Keys) List(ctx context.Context, c policy.Principal, f KeyFilter, token
 }
 
 func (f KeyFilter) scan(ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, after fsm.KeyName, size int) (KeyPage, error) {
-	named, perhaps := f.named(), policy.Sieve(s, c, fsm.ReadKey)
+	named, readable := f.named(), policy.Readable(s, c)
 	readsLog := policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil
-	page, looked, outlines := KeyPage{Index: s.Applied()}, 0, newOutline()
+	page, looked, outlined := KeyPage{Index: s.Applied()}, 0, outline{}
 	for k := range s.Walk(f.walk(s, now, after, readsLog)) {
 		if looked++; looked%control.MaxPage == 0 && ctx.Err() != nil {
 			return KeyPage{}, ctx.Err()
 		}
-		if !perhaps(k) || policy.Authorize(s, c, fsm.ReadKey, fsm.Resource{Key: k}) != nil {
+		if (f.Outline && outlined.covers(k)) || !readable(k) {
 			continue
 		}
-		if named(k.Name) && f.matches(*k) && f.due(s, now, k) && (!f.Outline || outlines(k)) {
+		if named(k.Name) && f.matches(*k) && f.due(s, now, k) && (!f.Outline || outlined.add(k)) {
 			if len(page.Keys) == size {
 				page.Next = After(page.Keys[size-1])
 				break
 			}
-			page.Keys = append(page.Keys, *s.KeyRecord(k.Name))
+			page.Keys = append(page.Keys, k.Retained())
 		}
 		if looked >= maxScan {
 			page.Next = After(*k)

@@ -132,9 +132,13 @@ func (s keysServer) ListKeys(ctx context.Context, r *vaultpb.ListKeysRequest) (*
 		size := 0
 		for i, k := range p.Keys {
 			var pb *vaultpb.Key
-			if r.GetStored() {
+			switch {
+			case r.GetBrief():
+				pb = briefKeyToPB(&k)
+				pb.CreatedAt = stamp(k.CreatedAt)
+			case r.GetStored():
 				pb = storedKeyToPB(s.vault.Control.State(), k)
-			} else {
+			default:
 				pb = s.keyWithUses(k)
 			}
 			pb.Decoy = s.vault.Misuse.ShowsDecoy(c, k.Name)

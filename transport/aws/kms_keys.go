@@ -121,7 +121,7 @@ const maxListed = 1000
 
 // list returns a page of the keys that the caller may see and this API can use.
 func (s *kms) list(ctx context.Context, q *listRequest) ([]*vaultpb.Key, listing, error) {
-	asked := &vaultpb.ListKeysRequest{PageToken: q.Marker, Stored: true}
+	asked := &vaultpb.ListKeysRequest{PageToken: q.Marker, Brief: true}
 	if q.Limit != nil {
 		if asked.PageSize = *q.Limit; *q.Limit < 1 || *q.Limit > maxListed {
 			return nil, listing{}, raise(validationError, "Limit must be from 1 to %d", maxListed)

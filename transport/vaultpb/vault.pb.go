@@ -1450,6 +1450,7 @@ type ListKeysRequest struct {
 	Stored  bool     `protobuf:"varint,41,opt,name=stored,proto3" json:"stored,omitempty"` // as in GetKeyRequest, but without public keys
 	// List issuers, and of the other keys only the first in each folder that Vault's API can use. A later page may repeat a folder.
 	Outline       bool `protobuf:"varint,42,opt,name=outline,proto3" json:"outline,omitempty"`
+	Brief         bool `protobuf:"varint,43,opt,name=brief,proto3" json:"brief,omitempty"` // as in GetKeyRequest, and with created_at
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1578,6 +1579,13 @@ func (x *ListKeysRequest) GetStored() bool {
 func (x *ListKeysRequest) GetOutline() bool {
 	if x != nil {
 		return x.Outline
+	}
+	return false
+}
+
+func (x *ListKeysRequest) GetBrief() bool {
+	if x != nil {
+		return x.Brief
 	}
 	return false
 }
@@ -33543,7 +33551,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05twins\x18\x02 \x01(\bR\x05twins\x12\x14\n" +
 	"\x05brief\x18\x03 \x01(\bR\x05brief\x126\n" +
 	"\x06checks\x18\x1e \x01(\v2\x1e.conclave.vault.v1.VaultChecksR\x06checks\x12\x16\n" +
-	"\x06stored\x18\x04 \x01(\bR\x06stored\"\x9e\x03\n" +
+	"\x06stored\x18\x04 \x01(\bR\x06stored\"\xb4\x03\n" +
 	"\x0fListKeysRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\x05R\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -33562,7 +33570,8 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05kinds\x18\x13 \x03(\tR\x05kinds\x12\x14\n" +
 	"\x05owner\x18( \x01(\tR\x05owner\x12\x16\n" +
 	"\x06stored\x18) \x01(\bR\x06stored\x12\x18\n" +
-	"\aoutline\x18* \x01(\bR\aoutline\"\xa0\x01\n" +
+	"\aoutline\x18* \x01(\bR\aoutline\x12\x14\n" +
+	"\x05brief\x18+ \x01(\bR\x05brief\"\xa0\x01\n" +
 	"\rListKeysReply\x12,\n" +
 	"\x05items\x18\x01 \x03(\v2\x16.conclave.vault.v1.KeyR\x05items\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x14\n" +

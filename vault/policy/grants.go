@@ -27,6 +27,28 @@ type Question struct {
 	Factor bool // he has shown a second one
 	Deed   *fsm.Deed
 	On     fsm.Resource
+
+	holder *holder // nil: it is looked up for each answer
+}
+
+// holder is what an answer needs to know about an identity in one state, whatever the question concerns.
+type holder struct {
+	role   fsm.Role
+	grants []map[fsm.Scope][]*fsm.Grant
+}
+
+// lookUpHolder prepares a question that is asked about many keys of one state.
+func (q *Question) lookUpHolder(s *fsm.State) {
+	h := &holder{role: q.ID.Role()}
+	q.his(s, func(grants map[fsm.Scope][]*fsm.Grant) { h.grants = append(h.grants, grants) })
+	q.holder = h
+}
+
+func (q *Question) role() fsm.Role {
+	if q.holder != nil {
+		return q.holder.role
+	}
+	return q.ID.Role()
 }
 
 // Answer is what the grants say.
@@ -49,7 +71,7 @@ func (q Question) Ask(s *fsm.State, seen func(g *fsm.Grant, misses string)) Answ
 		q.At = s.Time()
 	}
 	var a Answer
-	role := q.ID.Role()
+	role := q.role()
 	switch {
 	case role != fsm.RoleUser && role.Has(q.Deed):
 		a.Through = "role " + string(role)
@@ -114,7 +136,13 @@ func (q Question) is(user string) bool {
 }
 
 // grants visits those that name the identity or a group of his, and reach what the question is about.
-func (q Question) grants(s *fsm.State, visit func(*fsm.Grant)) {
+func (q *Question) grants(s *fsm.State, visit func(*fsm.Grant)) {
+	if q.holder != nil {
+		for _, grants := range q.holder.grants {
+			q.reaching(grants, visit)
+		}
+		return
+	}
 	q.his(s, func(grants map[fsm.Scope][]*fsm.Grant) { q.reaching(grants, visit) })
 }
 
@@ -162,7 +190,7 @@ func Sieve(s *fsm.State, p Principal, a fsm.Action) func(*fsm.Key) bool {
 }
 
 // reaching takes one lookup for each part of the key's name, however many grants there are.
-func (q Question) reaching(grants map[fsm.Scope][]*fsm.Grant, visit func(*fsm.Grant)) {
+func (q *Question) reaching(grants map[fsm.Scope][]*fsm.Grant, visit func(*fsm.Grant)) {
 	if len(grants) == 0 {
 		return
 	}
@@ -217,7 +245,7 @@ const (
 )
 
 // misses is the condition of a grant that the call does not meet; the factor comes last. What cannot be judged never allows, and always denies.
-func (q Question) misses(g *fsm.Grant) string {
+func (q *Question) misses(g *fsm.Grant) string {
 	if len(g.From) > 0 && !slices.ContainsFunc(g.From, func(network string) bool {
 		p, err := netip.ParsePrefix(network)
 		return p.Contains(q.From) || g.Deny && (err != nil || !q.From.IsValid())

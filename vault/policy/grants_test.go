@@ -70,6 +70,12 @@ func TestGrantsDecide(t *testing.T) {
 			if allowed && !policy.Sieve(s.m.State(), bob, fsm.OpDecrypt)(on.Key) {
 				t.Errorf("%v: the sieve drops the key", rules)
 			}
+			readable := policy.Readable(s.m.State(), bob)
+			for _, k := range []*fsm.Key{on.Key, {Name: "pay/us/cards", Class: fsm.ClassLow}, {Name: "other", Class: fsm.ClassLow}, on.Key} {
+				if want := policy.Authorize(s.m.State(), bob, fsm.ReadKey, fsm.Resource{Key: k}) == nil; readable(k) != want {
+					t.Errorf("%v: a list shows %s: %t", rules, k.Name, !want)
+				}
+			}
 			if last := rules[len(rules)-1]; allowed && conditional != last.Conditional() {
 				t.Errorf("%v: the answer may be remembered: %t", rules, !conditional)
 			}

@@ -107,20 +107,45 @@ func Decide(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) (condition
 	if on.Key != nil {
 		on.Name = on.Key.Name
 	}
-	d := requiredRight(s, p, a, on)
+	return p.decide(s, role, requiredRight(s, p, a, on), on, nil)
+}
+
+// Readable returns Authorize's answer to whether p may read a key, for a caller who goes through many keys of one state. Each key is
+// decided by itself. Only the caller's identity, groups and grants are looked up once.
+func Readable(s *fsm.State, p Principal) func(*fsm.Key) bool {
+	role, err := identify(s, p)
+	if err != nil {
+		return func(*fsm.Key) bool { return false }
+	}
+	perhaps, q := Sieve(s, p, fsm.ReadKey), p.Asks(s, fsm.ReadKey.Deed(), fsm.Resource{})
+	q.lookUpHolder(s)
+	return func(k *fsm.Key) bool {
+		if !perhaps(k) {
+			return false
+		}
+		_, err := p.decide(s, role, q.Deed, fsm.Resource{Name: k.Name, Key: k}, &q)
+		return err == nil
+	}
+}
+
+// decide is Decide for a caller who has been identified. q is their question if it has been built already, and is overwritten.
+func (p *Principal) decide(s *fsm.State, role fsm.Role, d *fsm.Deed, on fsm.Resource, q *Question) (conditional bool, _ error) {
 	switch {
 	case p.ByToken() && d.Has(fsm.Admits):
 		return false, fmt.Errorf("%w: an API token cannot give anyone access; call with a certificate", ErrDenied)
 	case on.Name.Own() && (d.Who == fsm.Administrators || d.Who == fsm.KeyUsers):
 		return false, fmt.Errorf("%w: keys below %s are the cluster's own, and only its nodes use and change them", ErrDenied, fsm.OwnKeys)
-	case d.Writes() && on.Name != "" && !reaches(s, p, on): // also where it takes no right, as withdrawing a certificate
+	case d.Writes() && on.Name != "" && !reaches(s, *p, on): // also where it takes no right, as withdrawing a certificate
 		return false, refusal(d, on)
-	case !d.Grantable() && permitted(d, role, p, on):
+	case !d.Grantable() && permitted(d, role, *p, on):
 		return false, nil
-	case !d.Grantable() || !reaches(s, p, on):
+	case !d.Grantable() || !reaches(s, *p, on):
 		return false, refusal(d, on)
 	}
-	for q := p.Asks(s, d, on); ; q.On.Scopes = q.On.Scopes[1:] { // a change of several grants takes the right to each
+	if q == nil {
+		q = new(p.Asks(s, d, on))
+	}
+	for q.On = on; ; q.On.Scopes = q.On.Scopes[1:] { // a change of several grants takes the right to each
 		answer := q.Ask(s, nil)
 		switch conditional = conditional || answer.Conditional; {
 		case answer.denied != nil:
@@ -138,17 +163,17 @@ func Decide(s *fsm.State, p Principal, a fsm.Action, on fsm.Resource) (condition
 			break
 		}
 	}
-	if on.Into != "" && keptOut(s, p, d, on) {
+	if on.Into != "" && keptOut(s, *p, d, on) {
 		return false, fmt.Errorf("%w: a deny rule prevents you from creating this key in class %s, or from moving it there", ErrRole, on.Into)
 	}
-	if len(on.Governed) > 0 && Authorize(s, p, fsm.ActionGrant, fsm.Resource{Scopes: on.Governed}) != nil {
+	if len(on.Governed) > 0 && Authorize(s, *p, fsm.ActionGrant, fsm.Resource{Scopes: on.Governed}) != nil {
 		return false, fmt.Errorf("%w: a deny rule names the key's class, and only a caller who may remove that rule can move a key out "+
 			"of the class", ErrRole)
 	}
 	also := on.Also
 	on.Also, on.Into, on.Governed, on.EveryContext = nil, "", nil, true
 	for _, other := range also {
-		if Authorize(s, p, other, on) != nil {
+		if Authorize(s, *p, other, on) != nil {
 			return false, fmt.Errorf("%w: this is equivalent to %s, which you are not permitted to do", ErrRole, other.Granted())
 		}
 	}

@@ -138,10 +138,9 @@ func (r usesReader) markHidden(page *PreviewPage, prefix string) {
 // hiddenKeys lists the keys that the reader may see, but whose uses they may not see. If there are more than maxHiddenKeys, it returns a
 // single empty name, which stands for all of them.
 func (r usesReader) hiddenKeys(prefix string) (names []fsm.KeyName) {
-	mayReach := policy.Sieve(r.state, r.who, fsm.ReadKey)
+	readable := policy.Readable(r.state, r.who)
 	for k := range r.state.Walk(fsm.KeyWalk{Prefix: prefix, Destroyed: true}) {
-		on := fsm.Resource{Key: k}
-		if k.Name.Own() || !mayReach(k) || r.canSee(on) || policy.Authorize(r.state, r.who, fsm.ReadKey, on) != nil {
+		if k.Name.Own() || !readable(k) || r.canSee(fsm.Resource{Key: k}) {
 			continue
 		}
 		if len(names) == maxHiddenKeys {
