@@ -464,6 +464,8 @@ func (ks *Keys) List(ctx context.Context, c policy.Principal, f KeyFilter, token
 	return f.scan(ctx, s, fsm.TimeOf(ks.plane.Now()), c, fsm.KeyName(name), size)
 }
 
+const longPage = 128
+
 func (f KeyFilter) scan(ctx context.Context, s *fsm.State, now fsm.Time, c policy.Principal, after fsm.KeyName, size int) (KeyPage, error) {
 	named, readable := f.named(), policy.Readable(s, c)
 	readsLog := policy.Authorize(s, c, fsm.ReadLog, fsm.Resource{}) == nil
@@ -479,6 +481,9 @@ func (f KeyFilter) scan(ctx context.Context, s *fsm.State, now fsm.Time, c polic
 			if len(page.Keys) == size {
 				page.Next = After(page.Keys[size-1])
 				break
+			}
+			if len(page.Keys) == longPage { // a key is large, so a long page should not grow in many steps
+				page.Keys = slices.Grow(page.Keys, size-longPage)
 			}
 			page.Keys = append(page.Keys, k.Retained())
 		}

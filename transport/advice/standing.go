@@ -31,7 +31,8 @@ var useWords = map[string]struct{ does, doing string }{
 
 // RemainingUse returns what a deactivated version of the key still does, as a value of VersionFate.remaining_use.
 func RemainingUse(k *fsm.Key) string {
-	can := func(op fsm.Action) bool { return keyops.OfAlgorithm(k.Algorithm).Has(op) && k.Kind().Allows(op) }
+	ops := keyops.OfAlgorithm(k.Algorithm)
+	can := func(op fsm.Action) bool { return ops.Has(op) && k.Kind().Allows(op) }
 	switch {
 	case can(fsm.OpVerify) || can(fsm.OpVerifyMAC):
 		return useVerify

@@ -31,17 +31,34 @@ type Question struct {
 	holder *holder // nil: it is looked up for each answer
 }
 
-// holder is what an answer needs to know about an identity in one state, whatever the question concerns.
+// holder is what an answer needs to know about an identity in one state, whichever existing key the question concerns.
 type holder struct {
 	role   fsm.Role
-	grants []map[fsm.Scope][]*fsm.Grant
+	grants []*fsm.Grant
 }
 
-// lookUpHolder prepares a question that is asked about many keys of one state.
+// lookUpHolder prepares a question that is asked about many keys of one state. It does nothing for an identity with so many grants that
+// looking them up by each key's name is faster.
 func (q *Question) lookUpHolder(s *fsm.State) {
+	const most = 16
 	h := &holder{role: q.ID.Role()}
-	q.his(s, func(grants map[fsm.Scope][]*fsm.Grant) { h.grants = append(h.grants, grants) })
-	q.holder = h
+	q.his(s, func(grants map[fsm.Scope][]*fsm.Grant) {
+		for _, some := range grants {
+			if len(h.grants) > most {
+				return
+			}
+			h.grants = append(h.grants, some...)
+		}
+	})
+	if len(h.grants) <= most {
+		q.holder = h
+	}
+}
+
+// includes reports whether a key lies in a scope.
+func includes(scope fsm.Scope, k *fsm.Key) bool {
+	class, byClass := scope.Class()
+	return byClass && class == k.Class || scope.Contains(fsm.Scope(k.Name))
 }
 
 func (q *Question) role() fsm.Role {
@@ -115,7 +132,7 @@ const ThroughWallet = "rules of the wallet, as an approver"
 // forApprovers reports whether a key has approvers who may do something without a grant. They cannot judge a transfer without the
 // wallet's rules, limits and history.
 func forApprovers(d *fsm.Deed, k *fsm.Key) bool {
-	return d.Action == fsm.ReadKey && k.Kind().Allows(fsm.OpSignTransfer)
+	return k.Wallet != "" && d.Action == fsm.ReadKey && k.Kind().Allows(fsm.OpSignTransfer)
 }
 
 // outranks reports whether the identity has a grant to which a deny gives way.
@@ -138,8 +155,10 @@ func (q Question) is(user string) bool {
 // grants visits those that name the identity or a group of his, and reach what the question is about.
 func (q *Question) grants(s *fsm.State, visit func(*fsm.Grant)) {
 	if q.holder != nil {
-		for _, grants := range q.holder.grants {
-			q.reaching(grants, visit)
+		for _, g := range q.holder.grants {
+			if includes(g.Scope, q.On.Key) {
+				visit(g)
+			}
 		}
 		return
 	}
@@ -179,7 +198,7 @@ func Sieve(s *fsm.State, p Principal, a fsm.Action) func(*fsm.Key) bool {
 	groups, deed := "@"+me.Authority()+"/", a.Deed()
 	return func(k *fsm.Key) bool {
 		for _, scope := range scopes {
-			if class, is := scope.Class(); is && class == k.Class || scope.Contains(fsm.Scope(k.Name)) {
+			if includes(scope, k) {
 				return true
 			}
 		}

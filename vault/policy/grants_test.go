@@ -83,6 +83,39 @@ func TestGrantsDecide(t *testing.T) {
 	}
 }
 
+// A list finds a caller's grants in one of two ways, depending on their number. Both must agree with the decision about a single key.
+func TestAListShowsTheKeysThatMayBeRead(t *testing.T) {
+	rules := []fsm.Rule{
+		rule("bob", "sign", "pay"), rule("@team", "decrypt", "class:low"), rule("bob", "encrypt", "shop/one"),
+		denying(rule("@team", "key.get", "pay/us")), denying(rule("bob", "user", "class:critical")),
+	}
+	for _, padding := range []int{0, 100} {
+		s := newStage(t)
+		bob := s.caller(fsm.RoleUser, "bob", "b1")
+		s.apply(requestID(), fsm.ChangeGroup{Name: "team", Add: []fsm.Member{{Who: "bob"}}})
+		s.grant(rules...)
+		for i := range padding {
+			s.grant(rule("bob", "sign", fsm.Scope(fmt.Sprint("other/", i))))
+		}
+		readable := policy.Readable(s.m.State(), bob)
+		for _, c := range []struct {
+			name  fsm.KeyName
+			class string
+			want  bool
+		}{
+			{"pay/eu/k", fsm.ClassStandard, true}, {"pay/us/k", fsm.ClassLow, false}, {"payments/k", fsm.ClassStandard, false},
+			{"payments/k", fsm.ClassLow, true}, {"pay/eu/k", fsm.ClassCritical, false}, {"shop/one", fsm.ClassStandard, true},
+			{"shop/two", fsm.ClassStandard, false},
+		} {
+			k := &fsm.Key{Name: c.name, Class: c.class}
+			alone := policy.Authorize(s.m.State(), bob, fsm.ReadKey, fsm.Resource{Key: k}) == nil
+			if readable(k) != c.want || alone != c.want {
+				t.Errorf("with %d more grants, %+v: listed is %t, and readable by itself is %t", padding, c, readable(k), alone)
+			}
+		}
+	}
+}
+
 // TestATeamGovernsItsOwnPath, and nothing beside it or above it.
 func TestATeamGovernsItsOwnPath(t *testing.T) {
 	s := newStage(t)

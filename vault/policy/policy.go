@@ -83,6 +83,9 @@ func NamesOf(sorted []string) Names { return Names(strings.Join(sorted, "\n")) }
 
 // Has reports whether a name is among them.
 func (n Names) Has(name string) bool {
+	if string(n) == name { // most callers have one factor, and every decision asks for it
+		return true
+	}
 	for one := range strings.SplitSeq(string(n), "\n") {
 		if one == name {
 			return true
