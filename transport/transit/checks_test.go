@@ -68,3 +68,14 @@ func TestASmallRequestCarriesItsChecks(t *testing.T) {
 	w.expect(404, "is disabled", "owner", "POST", "shop/transit/encrypt/new", `{"plaintext":"aGk="}`)
 	w.expect(404, "is disabled", "owner", "POST", "shop/transit/encrypt/aes", `{"plaintext":"not base64"}`)
 }
+
+func TestADecryptionWithoutItsContextNamesTheCause(t *testing.T) {
+	t.Parallel()
+	w := start(t)
+	w.expect(200, "", "owner", "POST", "transit/keys/k", `{"derived":true}`)
+	encrypted := w.expect(200, "", "owner", "POST", "transit/encrypt/k", `{"plaintext":"aGk=","context":"YQ=="}`)
+	stored := `{"ciphertext":"` + encrypted["ciphertext"].(string) + `"`
+	w.expect(400, "missing 'context'", "owner", "POST", "transit/decrypt/k", stored+"}")
+	w.expect(400, "missing 'context'", "owner", "POST", "transit/rewrap/k", stored+"}")
+	w.expect(400, "does not verify", "owner", "POST", "transit/decrypt/k", stored+`,"context":"Yg=="}`)
+}

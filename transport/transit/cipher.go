@@ -80,6 +80,22 @@ func (p *params) hasVaultCiphertext() bool {
 const unprefixedAdvice = "Without the prefix vault:v, a ciphertext counts as made by Conclave's own API or AWS KMS's. " +
 	"If it has a context, pass its pairs as the object encryption_context"
 
+// explain adds the likely cause to the error of a ciphertext that does not verify. A key may have got its label as derived after it had
+// encrypted without a context, so a missing context is no reason to refuse beforehand.
+func (r *request) explain(ctx context.Context, version uint32, bound map[string]string, err error) error {
+	if version == 0 || bound != nil || !is(err, kind.NotVerified) {
+		return explainUnprefixed(version, err)
+	}
+	if r.briefKey == nil { // once for a whole batch
+		k, _ := r.getBriefKey(ctx) // it only adds a hint
+		r.briefKey = cmp.Or(k, &vaultpb.Key{})
+	}
+	if derived(r.briefKey) {
+		return kind.New(kind.NotVerified, "missing 'context' for key derivation: "+textOf(err), nil)
+	}
+	return err
+}
+
 // explainUnprefixed says why a ciphertext of another protocol, whose version is 0, may not open through this one.
 func explainUnprefixed(version uint32, err error) error {
 	if version != 0 || !is(err, kind.NotVerified) {
@@ -174,7 +190,7 @@ func (r *request) decrypt(ctx context.Context) (any, error) {
 				req.Context, req.Bare = nil, &vaultpb.Bare{AssociatedData: p.bytes("associated_data")}
 				reply, err = r.crypto.Decrypt(ctx, req)
 			}
-			return result{member: plaintextMember, value: reply.GetPlaintext(), encoding: std}, explainUnprefixed(req.Version, err)
+			return result{member: plaintextMember, value: reply.GetPlaintext(), encoding: std}, r.explain(ctx, req.Version, req.Context, err)
 		},
 	}.each(ctx, r)
 }
@@ -206,7 +222,7 @@ func (r *request) rewrap(ctx context.Context) (any, error) {
 		answer: func(_ *params, req *vaultpb.RewrapRequest, reply *vaultpb.RewrapReply, err error) (result, error) {
 			moved := sealed(reply.GetVersion(), reply.GetCiphertext())
 			moved.unprefixed = req.Version == 0
-			return moved, explainUnprefixed(req.Version, err)
+			return moved, r.explain(ctx, req.Version, req.Context, err)
 		},
 	}.each(ctx, r)
 }

@@ -61,6 +61,7 @@ type request struct {
 	mount     *vaultpb.Mount       // nil: the mount has no record
 	unchecked *vaultpb.VaultChecks // what the next call must carry; nil: nothing. The mount's record is not read meanwhile
 	batch     []*params            // see items
+	briefKey  *vaultpb.Key         // see explain
 	scratch   *scratch
 	namespace string
 	token     string // as it came; only ever sent back
