@@ -278,7 +278,8 @@ func loginRows() []row {
 		}
 		return s.request("", "/v1/auth/approle/login", object("role_id", role, "secret_id", secret)).call
 	})
-	byJWT := row{name: "Login: JWT", like: appRole.name, prepare: func(s *server) call {
+	// An identity may have 512 sessions, which allows 15 turns of this size.
+	byJWT := row{name: "Login: JWT", like: appRole.name, most: 2 * callers, prepare: func(s *server) call {
 		public := inPEM("PUBLIC KEY", must(x509.MarshalPKIXPublicKey(clientKey.Public())))
 		s.run("provider", "add", "jwt", "--issuer", jwtIssuer, "--audience", "vault", "--jwks-file", s.file("provider.pem", public))
 		s.run("grant", "jwt/job", "user", "shop")
