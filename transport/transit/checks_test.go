@@ -23,11 +23,11 @@ type recording struct {
 // Invoke implements grpc.ClientConnInterface, whose signature needs any.
 func (r *recording) Invoke(ctx context.Context, method string, args, reply any, _ ...grpc.CallOption) error {
 	r.methods = append(r.methods, path.Base(method))
-	request := args.(proto.Message).ProtoReflect()
+	request := proto.Clone(args.(proto.Message)).ProtoReflect()
 	if checks := request.Descriptor().Fields().ByName("checks"); r.older && checks != nil {
 		request.Clear(checks)
 	}
-	return r.ClientConnInterface.Invoke(ctx, method, args, reply)
+	return r.ClientConnInterface.Invoke(ctx, method, request.Interface(), reply)
 }
 
 func TestASmallRequestCarriesItsChecks(t *testing.T) {
@@ -67,6 +67,18 @@ func TestASmallRequestCarriesItsChecks(t *testing.T) {
 	wantAll(true, 400, "upgrade the nodes")
 	w.expect(404, "is disabled", "owner", "POST", "shop/transit/encrypt/new", `{"plaintext":"aGk="}`)
 	w.expect(404, "is disabled", "owner", "POST", "shop/transit/encrypt/aes", `{"plaintext":"not base64"}`)
+}
+
+// Otherwise a first trial with a new key would pass, and give a ciphertext that the same agent refuses to decrypt.
+func TestAnOlderNodeFailsAnEncryptionThatCreatesItsKey(t *testing.T) {
+	t.Parallel()
+	w, answer := start(t), httptest.NewRecorder()
+	body := strings.NewReader(`{"plaintext":"aGk="}`)
+	request := httptest.NewRequestWithContext(t.Context(), "PUT", transit.Prefix+"transit/encrypt/new", body)
+	transit.New(&recording{ClientConnInterface: w.admin, older: true}, nil, nil).ServeHTTP(answer, request)
+	if answer.Code != 400 || !strings.Contains(answer.Body.String(), "upgrade the nodes") {
+		t.Errorf("got %d %s", answer.Code, answer.Body)
+	}
 }
 
 func TestADecryptionWithoutItsContextNamesTheCause(t *testing.T) {

@@ -91,7 +91,8 @@ func (r *request) explain(ctx context.Context, version uint32, bound map[string]
 		r.briefKey = cmp.Or(k, &vaultpb.Key{})
 	}
 	if derived(r.briefKey) {
-		return kind.New(kind.NotVerified, "missing 'context' for key derivation: "+textOf(err), nil)
+		return kind.New(kind.NotVerified, "missing 'context' for key derivation: key "+r.key()+" was created with derived=true, and the "+
+			"ciphertext does not verify without a context", nil)
 	}
 	return err
 }
@@ -129,7 +130,9 @@ func (r *request) encrypt(ctx context.Context) (any, error) {
 				tried = !errors.Is(err, errUpsertNeedsContext) // a later item may have the context that this one lacks
 			}
 			if made && is(err, kind.NotFound) {
+				r.unchecked = req.Checks // the first call's error has confirmed nothing
 				reply, err = r.crypto.Encrypt(ctx, req)
+				err = r.confirm(reply, err)
 			}
 			if is(err, kind.InvalidArgument) && strings.Contains(r.algorithmOf(ctx), "rsa-") {
 				err = invalid("%s; an RSA key either signs or encrypts, and one that encrypts has a type such as rsa-2048-oaep", textOf(err))

@@ -277,7 +277,7 @@ func (r catalog) listKeys(ctx context.Context) (any, error) {
 	case all == nil && omitted == 0:
 		return nil, kind.New(kind.NotFound, "there is no key here that you may see", nil)
 	case all == nil:
-		return nil, kind.New(kind.NotFound, "every key here that you may see is stopped or not active yet: see conclave key list", nil)
+		return nil, kind.New(kind.NotFound, "every key that this list would show is stopped or not active yet: see conclave key list", nil)
 	case omitted > 0:
 		r.warn("this list leaves out %d stopped or not yet active key(s): see conclave key list", omitted)
 	}

@@ -242,7 +242,7 @@ func (p *params) number(name string) uint32 {
 	}
 	v, err := strconv.ParseInt(cmp.Or(text, "0"), 0, 32)
 	if err != nil || v < 0 {
-		p.refuse("%s must be a whole number, and not negative", name)
+		p.refuse("%s must be a whole number from 0 to %d", name, math.MaxInt32)
 		return 0
 	}
 	return uint32(v)
