@@ -110,7 +110,7 @@ func (d *decade) alerts() (all []shownAlert) {
 // lasting returns those of the alerts that stay for a further quarter of an hour. To a node, a step of the clocks is a pause in which
 // it lost its leader and missed every date, so it raises alerts that it clears at its next checks.
 func (d *decade) lasting(alerts []shownAlert) []shownAlert {
-	const oneCheck = 6 * time.Second
+	const oneCheck, steadyLeader = 6 * time.Second, 15 * time.Second
 	cleared := func(context.Context) error {
 		shown := d.alerts()
 		alerts = slices.DeleteFunc(alerts, func(a shownAlert) bool {
@@ -123,7 +123,12 @@ func (d *decade) lasting(alerts []shownAlert) []shownAlert {
 	}
 	for steps := 0; len(alerts) > 0 && steps < 3; steps++ {
 		d.pass(5 * time.Minute)
-		if harness.Poll(d.t.Context(), oneCheck, "clearing", cleared) == nil {
+		wait := oneCheck
+		// That alert clears only after a leader has lasted, and the next step would depose it. One check finds the leader, and one confirms it.
+		if slices.ContainsFunc(alerts, func(a shownAlert) bool { return a.Name == "node-alone" }) {
+			wait += steadyLeader + 2*oneCheck
+		}
+		if harness.Poll(d.t.Context(), wait, "clearing", cleared) == nil {
 			break
 		}
 	}
