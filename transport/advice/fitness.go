@@ -28,6 +28,9 @@ func dependable(n *vaultpb.NodeStatus) bool { return fitnessOf(n).Dependable() }
 // OtherVoters divides the voters other than one node by whether a quorum can rely on them.
 func OtherVoters(s *vaultpb.StatusReply, id string) (counted []*vaultpb.NodeStatus, short topology.Shortfall) {
 	leader := leaderIn(s)
+	if id == s.GetLeader() { // if it has just died, only its followers can tell its term
+		leader.Term = max(leader.Term, nodeNamed(s, s.GetNode()).GetTerm())
+	}
 	for _, n := range s.GetNodes() {
 		v := topology.Voter{
 			ID: n.GetId(), Fitness: fitnessOf(n), Term: n.GetTerm(), Behind: n.GetBehind(),

@@ -277,3 +277,19 @@ func TestNobodyIsToldToUnsealANodeWhoseHistoryDiffers(t *testing.T) {
 		t.Errorf("the warnings: %q", got)
 	}
 }
+
+// For a few seconds after its death, a leader is still named by the others. It reports no term to compare theirs with.
+func TestTheFollowersOfADeadLeaderCountWithoutIt(t *testing.T) {
+	s := &vaultpb.StatusReply{Node: "n1", Leader: "n2", Nodes: []*vaultpb.NodeStatus{
+		{Id: "n1", Voter: true, Role: "follower", Term: 4},
+		{Id: "n2", Voter: true, Role: "unreachable"},
+		{Id: "n3", Voter: true, Role: "follower", Term: 4},
+		{Id: "n4", Voter: true, Role: "follower", Term: 3},
+	}}
+	if counted, short := advice.OtherVoters(s, "n2"); len(counted) != 2 || !slices.Equal(short.Away, []string{"n4"}) {
+		t.Errorf("without the leader, %d voters count, and these do not: %+v", len(counted), short)
+	}
+	if counted, _ := advice.OtherVoters(s, "n4"); len(counted) != 0 {
+		t.Errorf("just before an election, another node may leave because of %v", counted)
+	}
+}
