@@ -150,7 +150,7 @@ func TestThePageOnSealedKeystores(t *testing.T) {
 	socket, stopTPM := softwareTPM(t, t.TempDir())
 	c := unplanned(t)
 	c.env = env
-	n := c.plan(t, "", func(*nodeConfig) {})
+	n := c.plan(t, "", func(doc *nodeConfig) { doc.Backup = map[string]string{} }) // the old release cannot read "backup: none"
 	page := manualtest.Open(t, "devices.md#sealed-keystore", "/dev/tpmrm0", socket, "/usr/lib/vendor/pkcs11.so", module, "n1.yaml", n.config())
 	old, err := releases.Level1.Program(t.Context())
 	if err != nil {
