@@ -101,7 +101,7 @@ mistime_steps() {
     's/lost\.Before\(v\.CreatedAt\)/(& || planted == "first-restore-forgotten" \&\& replaced.Before(lost))/'
   edit fsm/steps.go 's/^func \(s Schedule\) AwaitsRotation\(.*\{$/& if planted == "end-before-rotation" { return false }/'
   edit fsm/autodestroy.go \
-    's/^func \(k \*Key\) isRetiredByClass\(.*\{$/& if planted == "never-destroyed" { return false }/' \
+    's/^func \(k \*Key\) mayRetire\(.*\{$/& if planted == "never-destroyed" { return false }/' \
     's/^\tx\.state\.ledger\.PeriodsSince = .*$/if planted != "period-not-restarted" { & }/'
   edit fsm/renewalorder.go 's/^\t+x\.restartPublication\(.*\)$/if planted != "seal-ignored" { & }/'
   edit vault/outages.go 's/^\tif !unreported/& || planted == "outage-ignored"/'
