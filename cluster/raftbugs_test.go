@@ -22,6 +22,12 @@ import (
 // candidate a second leader of T+1. scripts/planted.sh relies on this test.
 func TestATermHasOneLeader(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
+		// A lengthened election timeout is reset when a leader appears, which wakes raft's main loop before the vote arrives, and
+		// hides the bug. A timeout of a minute is never lengthened.
+		w.tune = func(c *cluster.Config) {
+			c.Timers = cluster.LAN()
+			c.Timers.Election = time.Minute
+		}
 		w.form(3)
 		w.kill("n2")
 		w.kill("n1")
@@ -32,6 +38,7 @@ func TestATermHasOneLeader(t *testing.T) {
 		must(t, err)
 
 		vote, asked := voter.voteRequest()
+		synctest.Wait() // raft's main loop now waits for votes
 		answer, err := winner.append(candidate, raft.AppendEntriesRequest{Term: asked.Term + 1})
 		if err != nil || !answer.Success || candidate.Term() != asked.Term+1 {
 			t.Fatalf("the heartbeat: %+v, %v", answer, err)

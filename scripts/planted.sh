@@ -226,8 +226,7 @@ case ${1:-} in
   raft)
     allow_two_leaders
     echo "{\"Replace\": {\"$PWD/cluster/rafttransport.go\": \"$work/edited/cluster/rafttransport.go\"}}" >"$work/overlay.json"
-    # In about a third of the runs, the candidate becomes a follower before the vote arrives, and the fault does not show.
-    fails go test -vet=off -overlay "$work/overlay.json" -count 30 -failfast -run '^TestATermHasOneLeader$' ./cluster
+    fails go test -vet=off -overlay "$work/overlay.json" -count 1 -run '^TestATermHasOneLeader$' ./cluster
     caught two-leaders 'two leaders in term'
     ;;
   retirement)
