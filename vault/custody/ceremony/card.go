@@ -78,6 +78,7 @@ func CheckCustodian(c fsm.Custodian) error {
 		return fmt.Errorf("%w: %w", ErrIdentity, err)
 	}
 	// The comparison leaves out upper-case spellings of the same recipient.
+	//lint:ignore SA1019 shares of a classical master key are encrypted to this key; the others use HybridRecipient
 	if r, err := age.ParseX25519Recipient(c.Recipient); err != nil || r.String() != c.Recipient {
 		return fmt.Errorf("%w: the recipient of %s is not an age X25519 recipient (age1…)", ErrIdentity, c.Name)
 	}

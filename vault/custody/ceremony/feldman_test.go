@@ -51,10 +51,12 @@ func TestOneShareTooFewInterpolatesToAnotherSecret(t *testing.T) {
 	shares, _ := deal(t, secret, 3, 5)
 	var raw []secretsharing.Share
 	for _, s := range shares[:2] {
+		//lint:ignore SA1019 the shares are scalars of this group
 		v := group.P384.NewScalar()
 		if err := v.UnmarshalBinary(s.Encode()[2:]); err != nil {
 			t.Fatal(err)
 		}
+		//lint:ignore SA1019 the shares are scalars of this group
 		raw = append(raw, secretsharing.Share{ID: group.P384.NewScalar().SetUint64(uint64(s.Number)), Value: v})
 	}
 	got, err := secretsharing.Recover(1, raw)

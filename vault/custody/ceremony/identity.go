@@ -86,6 +86,7 @@ func NewIdentity(name string) (*Identity, error) {
 	if err := CheckName(fsm.CustodianName(name)); err != nil {
 		return nil, err
 	}
+	//lint:ignore SA1019 shares of a classical master key are encrypted to this key; the others use HybridRecipient
 	opener, err := age.GenerateX25519Identity()
 	if err != nil {
 		return nil, fmt.Errorf("generating the age key of custodian %s: %w", name, err)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/cloudflare/circl/group"
+	//lint:ignore SA1019 only the drills of a classical master key use these proofs
 	"github.com/cloudflare/circl/zk/dl"
 )
 

@@ -160,6 +160,7 @@ func parseRecipient(recipient string) (age.Recipient, error) {
 	if strings.HasPrefix(recipient, "age1pq1") { // Bech32 has no 1 after its separator, so no X25519 recipient begins so
 		return age.ParseHybridRecipient(recipient)
 	}
+	//lint:ignore SA1019 shares of a classical master key are encrypted to this key; the others use HybridRecipient
 	return age.ParseX25519Recipient(recipient)
 }
 

@@ -176,6 +176,7 @@ func TestShareToCustodian(t *testing.T) {
 // What a node seals to a custodian is a plain age file: the library itself opens it with the key of the identity's file, and the
 // share is at the end.
 func TestShareAtRestIsAnAgeFile(t *testing.T) {
+	//lint:ignore SA1019 this tests the share of a classical master key
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,8 @@ import (
 
 // curve is P-384: its scalars give the three derived keys 192 bits of security, and it is the strongest of the NIST curves for
 // which circl has a fast implementation.
+//
+//lint:ignore SA1019 a post-quantum deal uses only the scalars; the points serve classical master keys
 var curve = group.P384
 
 const (
@@ -151,6 +153,7 @@ func Deal(secret []byte, threshold, n int) ([]Share, [][]byte, error) {
 	}
 	// circl counts the shares that are useless together: its t is threshold − 1.
 	sharing := secretsharing.New(coefficients(secret), uint(threshold-1), s)
+	//lint:ignore SA1019 a classical master key still needs it; a new one has hashes as commitments
 	commitments, err := encodeCommitments(sharing.CommitSecret())
 	if err != nil {
 		return nil, nil, err
@@ -243,6 +246,7 @@ func decodeDeal(commitments [][]byte, threshold int) (commitment, error) {
 type feldman []group.Element
 
 func (f feldman) verify(_ Share, point secretsharing.Share) bool {
+	//lint:ignore SA1019 a classical master key still needs it; a new one has hashes as commitments
 	return secretsharing.Verify(uint(len(f)-1), point, secretsharing.SecretCommitment(f))
 }
 

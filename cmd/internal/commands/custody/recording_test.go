@@ -295,12 +295,15 @@ func (w *watched) noteDeal() {
 		w.note("master", key)
 	}
 	scalar := func(b []byte) group.Scalar {
+		//lint:ignore SA1019 the simulated attacker breaks this group
 		s := group.P384.NewScalar()
 		w.must(s.UnmarshalBinary(b))
 		return s
 	}
+	//lint:ignore SA1019 the simulated attacker breaks this group
 	slope := checked(group.P384.NewScalar().Sub(scalar(values[1]), scalar(values[0])).MarshalBinary())
 	for _, value := range append(values, w.secret, slope) {
+		//lint:ignore SA1019 the simulated attacker breaks this group
 		point := checked(group.P384.NewElement().MulGen(scalar(value)).MarshalBinaryCompress())
 		w.oracle.scalars[string(point[1:])] = value
 	}
