@@ -145,6 +145,11 @@ func (p restoreProperty) checkRareHistories() {
 	check(newRenewing(p.T).stage, fsm.EndRenewal{Key: "k"}, standingOrder, theftOf("root", 0))
 	check(signedOff(p.T).stage, fsm.WithdrawSignOff{Name: "k"})
 
+	check(newMoving(p.T, 1, 2).stage,
+		passes(1), passes(2), fsm.CompleteMove{Name: movedKey}, fsm.AllowRotation{Name: movedKey, SourceVersion: 2})
+	check(newMoving(p.T, 1, 2).stage,
+		passes(1), fsm.RecordProof{Name: movedKey, Version: 2}, fsm.AllowRotation{Name: movedKey, SourceGone: true})
+
 	f := newFolder(p.T, "f/a", "f/b")
 	p.check(p.record(f.stage, f.retire))
 	p.check(p.record(f.stage, func() {
