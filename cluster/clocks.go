@@ -56,10 +56,11 @@ func (l *Leases) say() (own lease.Reading, others []lease.Reading) {
 // new messages; as leader it acknowledges nothing before all that it may have granted has run out. One process whose clock jumps
 // time and again costs no more than the round trip to a new lease, else it would keep a leader from acknowledging anything.
 func (l *Leases) distrustClock(err error) {
-	l.log.Warn("the clock is not reliable; this node drops its leases and asks for new ones", "err", err)
 	l.holder.Drop()
 	if table := l.node.tenure.Load(); table != nil && !errors.Is(err, lease.ErrOneClock) {
 		table.Distrust()
 	}
 	poke(l.renewNow)
+	// Logging comes last, because a write can block, and the node must not rely on its clock meanwhile.
+	l.log.Warn("the clock is not reliable; this node drops its leases and asks for new ones", "err", err)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -58,6 +59,7 @@ func (c *guestClock) jump(d time.Duration) {
 type clocks struct {
 	lease, boot map[cluster.NodeID]*guestClock
 	log         *lineLog
+	logDelay    time.Duration // how long it takes to log that a clock is distrusted
 }
 
 const distrusted = "the clock is not reliable"
@@ -71,9 +73,17 @@ func (w *world) clocked(boot bool) *clocks {
 		if !boot {
 			cfg.BootClock = nil
 		}
-		cfg.Logger = slog.New(slog.NewTextHandler(c.log, nil))
+		cfg.Logger = slog.New(slog.NewTextHandler(c.log, &slog.HandlerOptions{ReplaceAttr: c.delayComplaint}))
 	}
 	return c
+}
+
+// delayComplaint sleeps before the handler takes its lock, because a goroutine that waits for a lock would stop virtual time.
+func (c *clocks) delayComplaint(_ []string, a slog.Attr) slog.Attr {
+	if a.Key == slog.MessageKey && strings.HasPrefix(a.Value.String(), distrusted) {
+		time.Sleep(c.logDelay)
+	}
+	return a
 }
 
 func (c *clocks) complaints(id cluster.NodeID) int {
@@ -120,6 +130,19 @@ func TestALeaderThatSleptWaits(t *testing.T) {
 		if _, err := leader.Leases.AwaitRestriction(t.Context(), index); err != nil {
 			t.Error(err)
 		}
+	})
+}
+
+// TestABlockedLogDoesNotDelayDistrust checks that a node acts on a bad clock before it logs that.
+func TestABlockedLogDoesNotDelayDistrust(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		c := w.clocked(true)
+		c.logDelay = time.Minute
+		leader := w.form(3)
+		c.boot[leader.id].jump(time.Minute)
+		time.Sleep(200 * time.Millisecond) // two comparisons of the clocks
+		leader.waitsFor(t, w.propose(leader, "forbid x"))
+		w.within(2*time.Minute, "the complaint is logged", func() bool { return c.complaints(leader.id) == 1 })
 	})
 }
 
