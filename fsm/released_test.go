@@ -14,7 +14,7 @@ func TestReleasedEntriesReplayAsTheyDid(t *testing.T) {
 		t.Run(release.Number, func(t *testing.T) {
 			t.Parallel()
 			all := readTranscript(t, filepath.Join("testdata", release.Corpus(), "entries.cbor.gz"))
-			if compared := replayTranscript(t, all, false); compared != len(all) {
+			if compared, _ := replayTranscript(t, all, false); compared != len(all) {
 				t.Errorf("%d of %d transitions are equal", compared, len(all))
 			}
 			checkCorpusIsComplete(t, all, release.Level)

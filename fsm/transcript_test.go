@@ -74,7 +74,8 @@ func readTranscript(t *testing.T, file string) (all []transition) {
 
 // replayTranscript applies every entry with this build, and returns how many transitions it compared. It leaves out what follows a
 // difference, because that would differ too. ofLaterBuild says that the transcript may have commands that this build does not know.
-func replayTranscript(t *testing.T, all []transition, ofLaterBuild bool) (compared int) {
+// Those cannot be compared, and unknown counts them.
+func replayTranscript(t *testing.T, all []transition, ofLaterBuild bool) (compared, unknown int) {
 	t.Helper()
 	empty := fsm.New().State()
 	states, lastUse := map[[32]byte]*fsm.State{empty.Digest(): empty}, map[[32]byte]int{}
@@ -91,7 +92,8 @@ func replayTranscript(t *testing.T, all []transition, ofLaterBuild bool) (compar
 			continue
 		}
 		after, err := tr.replay(before, ofLaterBuild)
-		if ofLaterBuild && errors.Is(err, fsm.ErrUnknownEntry) && tr.Result.Code == fsm.CodeUnsupported {
+		if ofLaterBuild && errors.Is(err, fsm.ErrUnknownEntry) && tr.Result.Code == fsm.CodeUnsupported && len(tr.Events) == 0 {
+			unknown++
 			continue // the later build refused it for its level, and never proposes it
 		}
 		if err != nil {
@@ -108,7 +110,7 @@ func replayTranscript(t *testing.T, all []transition, ofLaterBuild bool) (compar
 		t.Errorf("entries that replay differently, by action: %v. Replay at a released feature level is frozen: "+
 			"keep the old behaviour, and put the new one behind the next level (see DESIGN.md)", differences)
 	}
-	return compared
+	return compared, unknown
 }
 
 // replay returns the state after the transition, or the first difference from what was recorded.

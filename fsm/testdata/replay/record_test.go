@@ -188,7 +188,7 @@ func (r *recorder) write() error {
 
 func TestReplayOfAnotherBuild(t *testing.T) {
 	all := readTranscript(t, *replayFrom)
-	compared := replayTranscript(t, all, *replayLater)
+	compared, unknown := replayTranscript(t, all, *replayLater)
 	continued, succeeded := map[[32]byte]bool{}, map[fsm.Action]int{}
 	for _, tr := range all {
 		continued[tr.From] = true
@@ -216,12 +216,13 @@ func TestReplayOfAnotherBuild(t *testing.T) {
 			commands++
 		}
 	}
-	fmt.Printf("%d sequences, %d entries (%d refused), %d snapshots; %d actions succeed; %d of %d transitions are equal\n",
-		sequences, entries, refusals, snapshots, commands, compared, len(all))
+	fmt.Printf("%d sequences, %d entries (%d refused), %d snapshots; %d actions succeed; %d of %d transitions are equal, and %d unknown\n",
+		sequences, entries, refusals, snapshots, commands, compared, len(all), unknown)
 	if testing.Verbose() {
 		fmt.Println("successful entries:", succeeded)
 	}
-	if compared < len(all)*99/100 || entries < 10_000 {
+	// What follows an unknown entry is not compared either, and must stay rare.
+	if compared < (len(all)-unknown)*999/1000 || entries-unknown < 10_000 {
 		t.Error("too little was compared")
 	}
 }
