@@ -337,12 +337,16 @@ part fuzz-vault "each fuzz target of vault" fuzz=vault
 part fuzz-front "each fuzz target of transport and cmd" fuzz='transport cmd'
 part fuzz-wallets "our Ethereum and Solana parsers are fuzzed against those of geth and solana-go" fuzz=interop/wallets
 
-# The whole race run takes hours, and a test binary's limit is one hour. The tests of the node are shared out by their names.
+# The whole race run takes hours, and a test binary's limit is one hour. The tests of fsm and of the node are shared out by their names.
 raced_whole() { raced -skip "$(exactly "${unraced[@]}")" "$@"; }
 part race-core "all tests of cluster, hsm and internal, with the race detector"
 part_race-core() { raced_whole ./cluster/... ./hsm/... ./internal/...; }
-part race-fsm "all tests of fsm, with the race detector"
-part_race-fsm() { raced_whole ./fsm/...; }
+part race-fsm-limit "the test of fsm that fills the table of requests, with the race detector"
+part_race-fsm-limit() { raced -run '^TestLimitOfRequests$' ./fsm; }
+part race-fsm-search "the exhaustive searches of fsm, with the race detector"
+part_race-fsm-search() { raced -run '^Test(EverySequence|TheExhaustiveCheck)' ./fsm; }
+part race-fsm "the other tests of fsm, with the race detector"
+part_race-fsm() { raced -skip '^Test(LimitOfRequests$|EverySequence|TheExhaustiveCheck)' ./fsm/...; }
 part race-vault "all tests of vault and transport, with the race detector"
 part_race-vault() { raced_whole ./vault/... ./transport/...; }
 part race-cmd "all tests of the commands, with the race detector"
