@@ -199,11 +199,10 @@ func stopVersions(m machine, c *rig.Cluster, conclave transitServer) {
 		conclave key deactivate shop/paused --version 2 --reason old --yes
 		conclave key suspend shop/paused --reason drill`)
 	c.Idle(m.t, 8*24*time.Hour)
-	rig.Eventually(m.t, "the destructions", func() error {
-		_, err := m.Try(`conclave key show shop/trimmed --field versions.0.state | grep -x destroyed
-			conclave key show shop/gap --field versions.1.state | grep -x destroyed`)
-		return err
-	})
+	// A node erases at most every ten minutes, and its first erasure may begin between the two destructions.
+	awaitStates(m, "destroyed destroyed|destroyed destroying|destroying destroyed")
+	c.Idle(m.t, 10*time.Minute)
+	awaitStates(m, "destroyed destroyed")
 	m.Run(m.t, `conclave key create shop/kem --algorithm ml-kem-768
 		conclave key create shop/locked --algorithm aes-256-gcm --label team=web
 		conclave lockdown start --label team=web --reason drill --yes
@@ -212,6 +211,17 @@ func stopVersions(m machine, c *rig.Cluster, conclave transitServer) {
 		(umask 077; head -c 32 /dev/urandom >twin.key)
 		for key in elsewhere shop/twin; do conclave key import $key --algorithm aes-256-gcm --plain-file twin.key; done
 		conclave key compromise elsewhere --reason leaked --yes`)
+}
+
+// awaitStates waits until the states of the two versions that stopVersions destroys match a regular expression.
+func awaitStates(m machine, pattern string) {
+	rig.Eventually(m.t, "the states "+pattern, func() error {
+		_, err := m.Try(`states="$(conclave key show shop/trimmed --field versions.0.state)"
+			states+=" $(conclave key show shop/gap --field versions.1.state)"
+			echo "$states"
+			grep -qxE '` + pattern + `' <<<"$states"`)
+		return err
+	})
 }
 
 func checkLeftOut(m machine) {
