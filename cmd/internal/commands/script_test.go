@@ -267,8 +267,9 @@ var (
 	anyID    = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}`)
 	anyHash  = regexp.MustCompile(`\b[0-9a-f]{12,}\b`)
 	anyText  = regexp.MustCompile(`(?m): "?([0-9a-f]{12,})"?$`) // of a hash in YAML, which is quoted when it begins with a digit
-	anyIndex = regexp.MustCompile(`(?m)(\b(?:index|revision)"?[:=]? *)\d+`)
+	anyIndex = regexp.MustCompile(`(?m)(\b(?:index|digest_index|applied|revision)"?[:=]? *)\d+`)
 	anyPlace = regexp.MustCompile(`(?m)^[0-9 ]+ 2`) // of an event, before its time
+	anyEntry = regexp.MustCompile(`serving +\d+`)   // a node's applied index, which rises with the periodic reports of uses
 	anyDigit = regexp.MustCompile(`[0-9]`)
 	anyPort  = regexp.MustCompile(`(127\.0\.0\.1:)\d{5}\b`)
 )
@@ -297,6 +298,7 @@ func masked(ts *testscript.TestScript, neg bool, args []string) {
 	text = anyText.ReplaceAllString(text, `: "$1"`)
 	text = anyHash.ReplaceAllStringFunc(text, func(hash string) string { return strings.Repeat("0", len(hash)) })
 	text = anyIndex.ReplaceAllString(text, "${1}0")
+	text = anyEntry.ReplaceAllStringFunc(text, func(cell string) string { return anyDigit.ReplaceAllString(cell, "0") })
 	text = anyPlace.ReplaceAllStringFunc(text, func(place string) string { return anyDigit.ReplaceAllString(strings.TrimSuffix(place, "2"), "0") + "2" })
 	text = strings.ReplaceAll(anyPort.ReplaceAllString(text, "${1}00000"), "\x00", "0")
 	text = strings.ReplaceAll(text, runtime.Version(), "go1")
