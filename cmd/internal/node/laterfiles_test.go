@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-vault/conclave/cmd/internal/node/datadir"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/cmd/internal/recovery/narrate"
 	"github.com/conclave-vault/conclave/fsm"
@@ -187,5 +188,55 @@ func TestASurvivorIsComparedWithItsBackupDirectory(t *testing.T) {
 		signed, err := q.Signed(w.answers(q))
 		w.must(err)
 		w.must(s.Begin(signed))
+	})
+}
+
+// Without its key, the log in a data directory or an archive shows later keys only once the custodians have answered.
+func TestARestoreIsComparedWithTheLogsThatTheAnswersOpen(t *testing.T) {
+	t.Parallel()
+	inWorld(t, func(w *world) {
+		w.shortening(0, "n1")
+		first := w.unsealed(1)
+		w.create(first, "pay", hsm.Ed25519)
+		w.create(first, "stolen", hsm.Ed25519)
+		saved, _ := w.save(first)
+		copyLogs := func() []string {
+			w.archivedAll(first)
+			disk, archived := filepath.Join(t.TempDir(), "disk"), t.TempDir()
+			w.must(errors.Join(w.copyDisk("n1", disk), os.CopyFS(archived, os.DirFS(filepath.Join(w.dir, "archive")))))
+			return []string{disk, archived}
+		}
+		_, err := w.change(w.ctx(), first, request(), "stolen", fsm.ActionCompromise)
+		w.must(err)
+		withoutKeys := copyLogs()
+		w.create(first, "late", hsm.Ed25519)
+		withKeys := copyLogs()
+		w.stop("n1")
+
+		cfg := w.spare()
+		restore := func(log string, flagInRequest, flagWithAnswers bool) error {
+			r, err := recovery.Open(cfg, saved, []string{log}, nil)
+			w.must(err)
+			r.LoseLater = flagInRequest
+			q, err := r.Propose(w.ctx(), "a fire", false, false)
+			w.must(err)
+			wantLossNamed(t, log, q, flagInRequest)
+			r.LoseLater = flagWithAnswers
+			return errors.Join(w.restore(r, w.answerFiles(q)), r.Close())
+		}
+		for _, log := range withoutKeys {
+			w.must(errors.Join(restore(log, false, false), os.RemoveAll(cfg.DataDir)))
+		}
+		for _, log := range withKeys {
+			for _, flagWithAnswers := range []bool{false, true} { // only the request that the custodians signed counts
+				if err := restore(log, false, flagWithAnswers); !errors.Is(err, recovery.ErrLoss) || !strings.Contains(err.Error(), log) {
+					t.Fatalf("%s has a later key, and the restore says: %v", log, err)
+				}
+				if _, err := os.Stat(filepath.Join(cfg.DataDir, datadir.JournalDir)); !errors.Is(err, os.ErrNotExist) {
+					t.Errorf("%s: the refused restore has written a log: %v", log, err)
+				}
+			}
+			w.must(errors.Join(restore(log, true, false), os.RemoveAll(cfg.DataDir)))
+		}
 	})
 }

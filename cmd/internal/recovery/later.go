@@ -39,6 +39,7 @@ type later struct {
 
 	material uint64 // as Manifest.Material
 	outdated bool   // it ends before the backup does
+	sealed   bool   // only the custodians' answers open it, so material is unknown
 
 	size   uint64 // of the log at its end
 	level  uint32 // the feature level that it declares, or 0
@@ -169,7 +170,7 @@ func openOldDisk(dir string, saved backup.Manifest, logKeys []*datakey.Key) (lat
 		return later{}, tooShort(seen.Leaves, fsm.Time(seen.Stamp), seen.Damage, saved)
 	}
 	l := later{first: seen.First, until: fsm.Time(seen.Stamp), epoch: m.Epoch, sum: seen.Sum, close: func() error { return nil }}
-	l.size = seen.Leaves
+	l.size, l.sealed = seen.Leaves, true
 	l.epoch = max(l.epoch, archive.EpochOf(log)) // an archive has no membership file
 	l.read = func(with *ceremony.BackupIdentity) ([]fsm.Event, error) {
 		secret, err := deposits.Open(with)

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/stall"
 	"github.com/conclave-vault/conclave/vault/custody/backup"
+	"github.com/conclave-vault/conclave/vault/custody/ceremony"
 )
 
 // Position is how far a state reaches. Names and clocks say only when a file was written.
@@ -216,6 +217,11 @@ func (s *Survivor) judgeLoss(ctx context.Context, reason string, tell Progress) 
 func (r *Restoration) judgeLoss(ctx context.Context, reason string) (string, error) {
 	c := comparison{from: PositionOf(r.saved), genesis: r.saved.Rosters[0], tell: r.tell}
 	c.add(r.newestKeys())
+	for _, l := range r.later {
+		if l.sealed && r.LoseLater { // judgeOpenedLogs accepts only a loss that the request names
+			c.add(Evidence{Path: l.path, Reaches: r.positionIn(l, l.size)})
+		}
+	}
 	folders := append([]string{filepath.Dir(r.path)}, r.backupDirs...)
 	if target, err := filepath.EvalSymlinks(r.path); err == nil { // a link such as latest.backup may lead into another folder
 		folders = append(folders, filepath.Dir(target))
@@ -232,10 +238,41 @@ func (r *Restoration) judgeLoss(ctx context.Context, reason string) (string, err
 	return c.judge(ctx, slices.Compact(folders), reason, r.LoseLater)
 }
 
+// judgeOpenedLogs refuses to go on if a log that judgeLoss could not read shows later keys, unless the custodians have signed a loss.
+func (r *Restoration) judgeOpenedLogs(signed fsm.BeginEpoch, key *ceremony.BackupIdentity) error {
+	if strings.Contains(signed.Reason, lossMark) {
+		return nil
+	}
+	from := PositionOf(r.saved)
+	for _, l := range r.later {
+		if !l.sealed || r.positionIn(l, l.size).Compare(from) <= 0 {
+			continue
+		}
+		events, err := l.read(key)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(events, func(e fsm.Event) bool {
+			return e.AddsIrreplaceableData() && r.positionIn(l, e.Leaf+1).Compare(from) > 0
+		}) {
+			return fmt.Errorf("%w: %s, which the custodians' answers have opened, shows that keys or key versions were made after this "+
+				"state (%s). Nothing was restored. Restore a newer backup or increment, or use conclave recover on a node whose disk and "+
+				"HSM token are intact. To go back on purpose, make a new request with --lose-later-keys and another --guide or --out. "+
+				"Each of these needs new answers, so delete the present ones", ErrLoss, l.path, from)
+		}
+	}
+	return nil
+}
+
+// positionIn returns the position of a later file's log after that many events.
+func (r *Restoration) positionIn(l later, events uint64) Position {
+	return Position{max(l.epoch, r.saved.Epoch), events}
+}
+
 // newestKeys returns the later file that records the newest key material. It is zero if none records any.
 func (r *Restoration) newestKeys() (newest Evidence) {
 	for _, l := range r.later {
-		at := Position{max(l.epoch, r.saved.Epoch), l.material}
+		at := r.positionIn(l, l.material)
 		if l.material > 0 && at.Compare(newest.Reaches) > 0 {
 			newest = Evidence{Path: l.path, Reaches: at}
 		}

@@ -294,6 +294,9 @@ func (r *Restoration) Restore(ctx context.Context, files []string) (*Begun, erro
 	if err != nil {
 		return nil, err
 	}
+	if err := r.judgeOpenedLogs(signed, key); err != nil {
+		return nil, err
+	}
 	s, err := emptySurvivor(r.cfg, r.token)
 	if err != nil {
 		return nil, err
