@@ -21,7 +21,7 @@ install -m 0755 "$programs"/conclave{,-acme,-extract} "$root/usr/bin"
 install -m 0644 scripts/package/conclave{,-acme}.service scripts/package/conclave-renew@.{service,timer} "$root/usr/lib/systemd/system"
 install -m 0644 scripts/package/conclave.sysusers "$root/usr/lib/sysusers.d/conclave.conf"
 install -m 0644 scripts/package/conclave.tmpfiles "$root/usr/lib/tmpfiles.d/conclave.conf"
-install -m 0644 scripts/package/README.md SECURITY.md scripts/package/node.yaml "$docs/commands.md" "$root/usr/share/doc/conclave"
+install -m 0644 scripts/package/README.md CHANGELOG.md SECURITY.md scripts/package/node.yaml "$docs/commands.md" "$root/usr/share/doc/conclave"
 install -d "$root/usr/share/conclave"
 install -m 0644 scripts/package/monitoring/{alerts.yml,dashboard.json} scripts/package/policy.yaml "$root/usr/share/conclave"
 install -m 0644 scripts/package/copyright "$root/usr/share/doc/conclave"
@@ -31,7 +31,7 @@ echo /etc/needrestart/conf.d/conclave.conf >"$root/DEBIAN/conffiles"
 gzip -n -9 >"$root/usr/share/doc/conclave/changelog.gz" <<CHANGELOG
 conclave ($version) stable; urgency=medium
 
-  * The changes are listed in CHANGELOG.md in Conclave's source.
+  * The changes are listed in CHANGELOG.md in this directory.
 
  -- $maintainer  $(date -uRd "@$SOURCE_DATE_EPOCH")
 CHANGELOG
