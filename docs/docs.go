@@ -45,6 +45,7 @@ var Phrases = map[string][]string{
 	"upgrade/roll-back":               {"downgrade", "rollback", "roll back upgrade"},
 	"backup/schedule-backups":         {"RPO", "recovery point"},
 	"compromise":                      {"stolen laptop", "lost laptop"},
+	"leaver":                          {"offboarding", "employee left", "left the company"},
 	"credentials/add-a-second-laptop": {"second laptop", "new laptop", "another laptop", "second computer"},
 }
 

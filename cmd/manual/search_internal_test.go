@@ -73,6 +73,7 @@ func TestTheWordsOfAnEmergencyFindTheirSectionFirst(t *testing.T) {
 		"upgrade/roll-back":               {"downgrade", "rollback", "how do I downgrade?", "rolling back an upgrade"},
 		"backup/schedule-backups":         {"RPO", "what is the recovery point objective"},
 		"compromise":                      {"stolen laptop", "my laptop was stolen", "lost laptop"},
+		"leaver":                          {"offboarding", "employee left the company"},
 		"credentials/add-a-second-laptop": {"second laptop", "new laptop"},
 	} {
 		for _, query := range queries {
