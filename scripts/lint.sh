@@ -7,8 +7,8 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# Release 1.0.0-rc.1. Move the baseline to a later commit that has passed this check, because each package with new lines costs time.
-baseline=809318f7ac433173ff4929a99c9497f44221aac2
+# Release 1.0.0-rc.2. Move the baseline to a later commit that has passed this check, because each package with new lines costs time.
+baseline=4eafce4a728ddba3018b971b0079f13e4061de31
 git cat-file -e "$baseline^{commit}" 2>/dev/null ||
   { echo "this check needs commit ${baseline:0:8} from the git history; use a full clone, or run git fetch --unshallow" >&2; exit 1; }
 
