@@ -113,7 +113,7 @@ for kind in amd64 arm64 amd64_fips; do
   install -d "$dir"
   GOFIPS140=$module GOOS=linux GOARCH=$arch ./scripts/build.sh "$dir/conclave"
   GOFIPS140=$module GOOS=linux GOARCH=$arch ./scripts/build.sh "$dir/conclave-extract" conclave-extract
-  install -m 0644 README.md CHANGELOG.md LICENSE SECURITY.md scripts/package/conclave.service scripts/package/node.yaml "$dir"
+  install -m 0644 README.md CHANGELOG{,-ARCHIVE}.md LICENSE SECURITY.md scripts/package/conclave.service scripts/package/node.yaml "$dir"
   install -m 0644 scripts/package/monitoring/{alerts.yml,dashboard.json} scripts/package/policy.yaml "$dir"
   cp -r "$work/docs/man1" "$work/docs/commands.md" "$dir"
   pack_tar "$name"
@@ -125,7 +125,7 @@ for kind in {windows,darwin}_{amd64,arm64}; do
   name=conclave_${version}_$kind
   dir=$work/$name
   install -d "$dir"
-  install -m 0644 README.md CHANGELOG.md LICENSE SECURITY.md "$work/docs/commands.md" "$dir"
+  install -m 0644 README.md CHANGELOG{,-ARCHIVE}.md LICENSE SECURITY.md "$work/docs/commands.md" "$dir"
   if [[ $kind == windows_* ]]; then
     GOOS=windows GOARCH=${kind#*_} ./scripts/build.sh "$dir/conclave.exe"
     GOOS=windows GOARCH=${kind#*_} ./scripts/build.sh "$dir/conclave-extract.exe" conclave-extract

@@ -42,16 +42,12 @@ func TestTheReleasedManualStillHolds(t *testing.T) {
 	}
 	t.Logf("checked against %s: %v", release.Number, c.checked)
 
-	changelog, err := os.ReadFile("../../CHANGELOG.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	later, _, found := strings.Cut(string(changelog), "\n## "+release.Number+" (")
-	if !found {
-		t.Fatalf("the changelog has no entry for %s", release.Number)
+	changelog := readChangelog(t, "CHANGELOG.md")
+	if slices.Contains(entriesOf(changelog), release.Number) { // its steps would excuse differences that came later
+		t.Fatalf("the changelog still has the entry of %s; move it to the archive", release.Number)
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.differences)) {
-		if !hasUpgradeStep(later, name) {
+		if !hasUpgradeStep(changelog, name) {
 			t.Errorf("`%s` differs from the manual of %s: %s", name, release.Number, c.differences[name])
 		}
 	}

@@ -71,7 +71,7 @@ func TestACommandHasTheSameHelpAloneAndInTheWholeTree(t *testing.T) {
 	}
 }
 
-// The help describes the newest feature level, as the guides do. The changelog has the earlier ones.
+// The help describes the newest feature level, as the guides do. The changelog's archive has the earlier ones.
 func TestHelpNamesNoEarlierRelease(t *testing.T) {
 	earlier := regexp.MustCompile(`(?i)\b(release 0\.\d|level \d)\b`)
 	for _, c := range allCommands(cli.Root(deps()))[1:] {

@@ -72,7 +72,7 @@ holds() { diff <(printf '%s\n' "$@" | sort) <(grep -v -e '/$' -e '/conclave-[a-z
 has_version() { env -i "$1" version | grep -x "version *$version" >/dev/null || die "$1 does not say its version: $(env -i "$1" version)"; }
 for kind in "${archives[@]}"; do
   name=conclave_${version}_linux_$kind arch=${kind%_fips}
-  tar -tzf "$name.tar.gz" | holds $name/{CHANGELOG.md,LICENSE,README.md,SECURITY.md,alerts.yml,commands.md,conclave,conclave-extract,conclave.service,dashboard.json,man1/conclave.1.gz,node.yaml,policy.yaml}
+  tar -tzf "$name.tar.gz" | holds $name/{CHANGELOG{,-ARCHIVE}.md,LICENSE,README.md,SECURITY.md,alerts.yml,commands.md,conclave,conclave-extract,conclave.service,dashboard.json,man1/conclave.1.gz,node.yaml,policy.yaml}
   tar -xzf "$name.tar.gz" -C "$dir"
   go version -m "$dir/$name/conclave" | grep -q "GOARCH=$arch" || die "$name has a program for another machine"
   [ "$arch" != "$(go env GOARCH)" ] || has_version "$dir/$name/conclave"
@@ -81,10 +81,10 @@ done
 for kind in "${clients[@]}"; do
   name=conclave_${version}_$kind
   if [[ $kind == windows_* ]]; then
-    unzip -Z1 "$name.zip" | holds $name/{CHANGELOG.md,LICENSE,README.md,SECURITY.md,commands.md,conclave.exe,conclave-extract.exe}
+    unzip -Z1 "$name.zip" | holds $name/{CHANGELOG{,-ARCHIVE}.md,LICENSE,README.md,SECURITY.md,commands.md,conclave.exe,conclave-extract.exe}
     unzip -q "$name.zip" -d "$dir"
   else
-    tar -tzf "$name.tar.gz" | holds $name/{CHANGELOG.md,LICENSE,README.md,SECURITY.md,commands.md,conclave,conclave-extract,man1/conclave.1.gz}
+    tar -tzf "$name.tar.gz" | holds $name/{CHANGELOG{,-ARCHIVE}.md,LICENSE,README.md,SECURITY.md,commands.md,conclave,conclave-extract,man1/conclave.1.gz}
     tar -xzf "$name.tar.gz" -C "$dir"
   fi
   [ "$(go version -m "$dir/$name"/conclave* | grep -cE "GOOS=${kind%_*}|GOARCH=${kind#*_}")" -eq 4 ] ||
@@ -94,7 +94,7 @@ deb=./conclave_${version}_$(dpkg --print-architecture).deb
 [ "$(dpkg-deb --field "$deb" Version)" = "${version/-/\~}" ] || die "the Debian package has version $(dpkg-deb --field "$deb" Version)"
 dpkg-deb --fsys-tarfile "$deb" | tar -t | holds ./usr/{bin/conclave{,-acme,-extract},lib/{systemd/system/conclave{{,-acme}.service,-renew@.{service,timer}},{sysusers,tmpfiles}.d/conclave.conf}} \
   ./etc/needrestart/conf.d/conclave.conf ./usr/share/{lintian/overrides/conclave,doc/conclave/changelog.gz} \
-  ./usr/share/{conclave/{alerts.yml,dashboard.json,policy.yaml},man/man1/conclave.1.gz,bash-completion/completions/conclave,zsh/vendor-completions/_conclave,doc/conclave/{CHANGELOG.md,README.md,SECURITY.md,commands.md,copyright,node.yaml}}
+  ./usr/share/{conclave/{alerts.yml,dashboard.json,policy.yaml},man/man1/conclave.1.gz,bash-completion/completions/conclave,zsh/vendor-completions/_conclave,doc/conclave/{CHANGELOG{,-ARCHIVE}.md,README.md,SECURITY.md,commands.md,copyright,node.yaml}}
 lintian --fail-on error "$deb" >"$dir/log" 2>&1 || die "lintian: $(grep -v ^W: "$dir/log")"
 dpkg-deb -x "$deb" "$dir/deb"
 [ -z "$(find "$dir/deb" ! -perm -a=r)" ] || die "the Debian package has files that only root can read"

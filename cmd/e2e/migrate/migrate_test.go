@@ -185,7 +185,7 @@ func (m *migration) compareCatalog() {
 }
 
 // checkResults presents every ciphertext, MAC and signature of the former cluster again. Each gets the exit code that it got there,
-// except for the differences that CHANGELOG-0.1-0.4.md lists.
+// except for the differences that CHANGELOG-ARCHIVE.md lists.
 func (m *migration) checkResults(s shell) {
 	checked := 0
 	for line := range strings.Lines(string(read(m.t, filepath.Join(s.Dir, "old", "said", "results.jsonl")))) {
