@@ -1,7 +1,9 @@
 package fsm_test
 
 import (
+	"runtime"
 	"sync"
+	"weak"
 
 	"github.com/conclave-vault/conclave/fsm"
 )
@@ -9,7 +11,9 @@ import (
 // repetition applies the entries of each test a second time, to a cluster that begins at the recorded level. Most tests begin at
 // level 1, so a transcript would otherwise have few of the older commands at a later level.
 type repetition struct {
-	followers sync.Map // by the test's machine
+	// followers are found by a weak pointer to the test's machine, and dropped with it. A search uses a new machine for each entry, and
+	// their followers would fill the memory.
+	followers sync.Map
 }
 
 type follower struct {
@@ -18,7 +22,8 @@ type follower struct {
 }
 
 func (r *repetition) follow(o fsm.Observed) {
-	f, follows := r.followers.LoadAndDelete(o.Machine)
+	key := weak.Make(o.Machine)
+	f, follows := r.followers.LoadAndDelete(key)
 	if uint(o.After.FeatureLevel()) >= *recordLevel || !o.After.Initialised() {
 		return
 	}
@@ -36,7 +41,10 @@ func (r *repetition) follow(o fsm.Observed) {
 	} else if _, _, err := m.Apply(o.Index, o.Entry); err != nil {
 		return // a raise beyond this build's level stops the machine
 	}
-	r.followers.Store(o.Machine, follower{m, o.After.Digest()})
+	r.followers.Store(key, follower{m, o.After.Digest()})
+	if !follows {
+		runtime.AddCleanup(o.Machine, func(key weak.Pointer[fsm.Machine]) { r.followers.Delete(key) }, key)
+	}
 }
 
 // atRecordedLevel changes the entry that has initialised a cluster.
