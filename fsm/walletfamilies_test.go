@@ -17,6 +17,7 @@ func TestTheFamiliesOfAReleasedLevelAreFrozen(t *testing.T) {
 		4: {fsm.Ethereum, fsm.Bitcoin, fsm.Tron, fsm.Solana},
 		5: {fsm.Ethereum, fsm.Bitcoin, fsm.Tron, fsm.Solana},
 		6: {fsm.Ethereum, fsm.Bitcoin, fsm.Tron, fsm.Solana},
+		7: {fsm.Ethereum, fsm.Bitcoin, fsm.Tron, fsm.Solana},
 	} {
 		if got := fsm.Families(level); !slices.Equal(got, want) {
 			t.Errorf("feature level %d has %v: a new family needs a level that is not released", level, got)

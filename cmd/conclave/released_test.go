@@ -140,8 +140,16 @@ func dataDirectoryServes(s *shell, release releases.Release) {
 	if release.Level >= 4 {
 		s.dropArchivedUses()
 	}
+	if release.Level >= 7 {
+		s.wantRetirementInterrupted()
+	}
 	s.serve(release)
 	s.prints("log verify --from log/later.checkpoint -o json", `"ok":true`)
+	if release.Level >= 7 {
+		s.retirementContinues()
+		s.callsHoldOrders()
+		s.level7Works()
+	}
 	if release.Level >= 6 {
 		s.level6Works()
 	}
@@ -184,6 +192,9 @@ func backupRestores(s *shell, release releases.Release) {
 	}
 	s.serve(release)
 	s.keysWork()
+	if release.Level >= 7 {
+		s.level7Works()
+	}
 	if release.Level >= 6 {
 		s.wantRestoredSetting("webhooks[chat].proxy", `"http://127.0.0.1:27445"`)
 		s.level6Works()

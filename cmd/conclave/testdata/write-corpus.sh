@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Has a released program write the files that users keep: write-corpus.sh PROGRAM DIRECTORY. See README.md beside this file.
-# It runs one node on two loopback ports (API_PORT, CLUSTER_PORT), and for a while a second one on the next two. It needs curl, jq and
-# openssl.
+# It runs one node on two loopback ports (API_PORT, CLUSTER_PORT), and for a while a second one on the next two. It needs curl, jq,
+# openssl and ssh-keygen.
 set -euo pipefail
 program=$(realpath "$1") out=$(realpath -m "$2")
 [ ! -e "$out" ] || { echo "$out exists, and a corpus is never regenerated" >&2; exit 1; }
@@ -11,7 +11,7 @@ work=$(mktemp -d) server='' plugin='' second=''
 trap 'kill $server $plugin $second 2>/dev/null || true; rm -rf "$work"' EXIT
 cd "$work"
 umask 077
-mkdir -p corpus/{aws,custodians,kmip,log,made,tang,wallets} backups archive
+mkdir -p corpus/{aws,custodians,kmip,log,made,moved,ordered,ssh,tang,wallets} backups archive
 
 cat >n1.yaml <<EOF
 node: n1
@@ -308,6 +308,87 @@ conclave ca revoke pki/root --certificate stopped.crt --cause cessation-of-opera
 conclave key rotate pki/waiting >/dev/null
 conclave ca create pki/waiting --parent pki/root --publish-before 900d >/dev/null
 
+# Feature level 7: two destructions that a person orders in a class without protect_in_use. A call holds one, and the other waits.
+for key in held waiting; do
+  create ordered/$key aes-256-gcm
+  conclave encrypt ordered/$key $made/message --out corpus/ordered/$key.ciphertext
+  conclave key rotate ordered/$key >/dev/null
+  conclave key deactivate ordered/$key --version 1 --reason 'for the corpus' >/dev/null
+done
+conclave key destroy ordered/held --version 1 --unneeded >/dev/null
+conclave key destroy ordered/waiting --version 1 --unneeded --after 3650d >/dev/null
+conclave decrypt ordered/held corpus/ordered/held.ciphertext || [ $? -eq 8 ]
+order_held() { conclave key show ordered/held -o json | grep '"destruction_held_for":"asked"'; }
+until_ok order_held
+
+# A folder whose retirement has reached all its keys. A call then takes one version out of it.
+retire() {
+  post api/v1/keys:retire "$(jq -n --arg folder "$1" \
+    '{$folder, replaced_before: (now | todate), destroy_from: (now + 3600 * 86400 | todate), reason: "for the corpus"}')"
+}
+for key in idle called; do create retired/$key aes-256-gcm; done
+conclave encrypt retired/called $made/message --out called.ciphertext
+conclave bulk rotate --prefix retired/ --yes >/dev/null
+sleep 2 # retire rounds the time down to a second, which must be after the rotations
+retirement=$(retire retired | jq -r .id)
+reached() { https "api/v1/keys:retirement?id=$retirement" --cert $CONCLAVE_CERT --key $CONCLAVE_KEY | jq -e '.state == "done"'; }
+until_ok reached
+conclave decrypt retired/called called.ciphertext >/dev/null
+called() { conclave key show retired/called -o json | grep '"withdrawn_for":"used"'; }
+until_ok called
+
+# Moved keys. The API stands in for key import --from-vault, which needs another vault and leaves no version unproved.
+# move KEY ALGORITHM VERSION [NEXT] imports new material from the file "secret" as that version.
+move() {
+  local import_key
+  openssl rand -out secret 32
+  import_key=$(post api/v1/import-keys "$(jq -n --arg name "$1" --arg algorithm "$2" '{$name, $algorithm, form: "ecdh"}')")
+  jq -r .public_key <<<"$import_key" >import.pem
+  rm -f wrapped
+  conclave key wrap-for-import --to import.pem --in secret --out wrapped --fingerprint "$(jq -r .fingerprint <<<"$import_key")"
+  post api/v1/keys:import "$(jq --arg wrapped "$(base64 -w0 wrapped)" --argjson version "$3" --argjson next "${4:-false}" \
+    '{import_key: .id, $wrapped, key: {name, algorithm, class: "lasting"}, next_version: $next, source_version: $version,
+      source: ("https://vault.example.com/transit/keys/" + .name)}' <<<"$import_key")" >/dev/null
+}
+prove() { post "api/v1/keys/$1:record-proof" "{\"version\": $2, \"passed\": $3, \"witness\": \"witness of $2\"}" >/dev/null; }
+# Version 1 is trimmed, 2 has passed its proof, 3 has failed it, and 4 is unproved. OpenSSL gives the answers of the source.
+source_mac() { openssl dgst -sha256 -mac hmac -macopt "hexkey:$(basenc --base16 -w0 secret)" -binary | base64 -w0; }
+move moved/trial hmac-sha256 2
+source_mac <$made/message >corpus/moved/2.mac
+prove moved/trial 2 true
+move moved/trial hmac-sha256 3 true
+prove moved/trial 3 false
+move moved/trial hmac-sha256 4 true
+source_mac <$made/message >corpus/moved/4.mac
+printf 'conclave move sample' | source_mac >corpus/moved/4.answer
+move moved/complete aes-256-gcm 1
+prove moved/complete 1 true
+post api/v1/keys/moved/complete:complete-move '{}' >/dev/null
+
+# An imported SSH CA. Each certificate is named after the way in which it is revoked. The imported version is then replaced.
+ssh-keygen -q -t ed25519 -N '' -C '' -f ssh-ca
+for holder in valid:1 former-krl:2 serial:3 key-id:0 compromised:4; do
+  name=${holder%:*}
+  ssh-keygen -q -t ed25519 -N '' -C '' -f "$name"
+  ssh-keygen -q -s ssh-ca -I "$name" -n deploy -z "${holder#*:}" "$name.pub"
+done
+ssh-keygen -q -k -f former.krl former-krl-cert.pub
+conclave ca import ssh/users --issues ssh --plain-file ssh-ca --crl former.krl --class lasting >/dev/null
+conclave ca revoke ssh/users 3 --imported-version 1 --reason 'for the corpus' --yes >/dev/null
+conclave ca revoke ssh/users --certificate key-id-cert.pub --reason 'for the corpus' --yes >/dev/null
+conclave ca revoke ssh/users --certificate compromised-cert.pub --cause key-compromise --reason 'for the corpus' --yes >/dev/null
+# The cluster has never seen this certificate, so only the ban of its key revokes it.
+cp compromised.pub same-key.pub
+ssh-keygen -q -s ssh-ca -I same-key -n deploy -z 5 same-key.pub
+conclave key rotate ssh/users >/dev/null
+conclave key deactivate ssh/users --version 1 --reason 'for the corpus' --yes >/dev/null
+cp ssh-ca.pub ./*-cert.pub corpus/ssh
+conclave ca ssh-trust ssh/users --dir trust
+for name in former-krl serial key-id compromised same-key; do
+  { ssh-keygen -Q -f trust/revoked.krl $name-cert.pub || true; } | grep REVOKED
+done
+ssh-keygen -Q -f trust/revoked.krl valid-cert.pub
+
 # A second node uses a key, and hands its usage summary over when it is removed.
 cat >n2.yaml <<EOF
 node: n2
@@ -371,9 +452,26 @@ conclave log export --out corpus/log/export.jsonl
 conclave log checkpoint --from corpus/log/earlier.checkpoint --out corpus/log/later.checkpoint
 conclave log prove data --out corpus/log/data.proof
 conclave log keys >corpus/log/nodes.keys
+
+# The node stops in the middle of a folder's retirement. One log entry takes keys with up to 256 versions in all, so each of these keys
+# needs an entry of its own. Trimmed versions are the smallest that count.
+for key in retiring/{01..24}; do
+  move $key aes-256-gcm 128
+  prove $key 128 true
+  post "api/v1/keys/$key:complete-move" '{}' >/dev/null
+done
+conclave key allow-rotation --prefix retiring/ --source-gone --yes >/dev/null
+conclave bulk rotate --prefix retiring/ --yes >/dev/null
+sleep 2
+retire retiring >retiring.json
+sleep 0.03 # an entry takes about 10 ms, and the result is checked below
 stop
+jq -r .id retiring.json >corpus/log/retirement.id
 
 conclave log-key --config n1.yaml --out corpus/log/n1.log-key
+retired=$(conclave log list --data-dir data --log-key corpus/log/n1.log-key --action key.sign-off --csv |
+  grep -c 'folder=retiring ' || true)
+((retired > 0 && retired <= 20)) || { echo "the node stopped after $retired of 24 keys of the retirement; run this again" >&2; exit 1; }
 conclave custodian paper --batch bob.identity | cat >corpus/custodians/bob.paper
 conclave custodian passphrase --batch carol.identity --new-passphrase-file passphrase
 cp alice.identity alice.identity.pub carol.identity passphrase minutes.json corpus/custodians

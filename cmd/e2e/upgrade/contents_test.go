@@ -71,6 +71,9 @@ func fill(c *cluster, mandatory []string) *contents {
 	if c.release.Level >= 6 {
 		s.fillLevel6()
 	}
+	if c.release.Level >= 7 {
+		s.fillLevel7()
+	}
 
 	c.old.ok("ceremony rotate-master --batch --reason test --identity dev-secrets/carol.custodian " + custodians)
 	c.old.ok("ceremony retire-master --backup released.backup")
@@ -221,6 +224,9 @@ func (s *contents) intact() {
 		}
 		if s.release.Level >= 6 {
 			s.level6Works(n)
+		}
+		if s.release.Level >= 7 {
+			s.level7Works(n)
 		}
 	}
 	ignore := cmpopts.IgnoreMapEntries(func(name string, _ any) bool { return slices.Contains(volatile, name) })
