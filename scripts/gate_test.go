@@ -34,7 +34,7 @@ func TestAReleasePassesTheGateByItsTwoRules(t *testing.T) {
 	// The second rule's part passes once, and a search finds a failure. A new machine knows both.
 	s.runs(t, runner+"suite", "suite exit 0")
 	s.runs(t, "touch ../fails-7; "+runner+"--seed 7 suite", "suite exit 1")
-	s.bash(t, runner+"record")
+	s.bash(t, share)
 	s.moveToNewMachine(t)
 	s.commit(t)
 	s.runs(t, runner+"all", "suite program product exit 1")
@@ -49,7 +49,7 @@ func TestAReleasePassesTheGateByItsTwoRules(t *testing.T) {
 	outputHas(t, s.wantRelease(t, false), `product .*NOT-RUN`)
 
 	// Recording discards nothing, so the first rule can also take two sittings.
-	s.bash(t, runner+"record")
+	s.bash(t, share)
 	s.moveToNewMachine(t)
 	s.runs(t, runner+"all", "product exit 0")
 	outputHas(t, s.wantRelease(t, true), "Patch releases .*: none")
@@ -58,7 +58,7 @@ func TestAReleasePassesTheGateByItsTwoRules(t *testing.T) {
 	s.commit(t)
 	s.wantRelease(t, false)
 	s.runs(t, runner+"all", "program product exit 0")
-	s.bash(t, runner+"record")
+	s.bash(t, share)
 	s.moveToNewMachine(t)
 	s.wantRelease(t, true)
 
@@ -77,10 +77,13 @@ func TestOnlyAPassOfTheSameRunClearsAFailure(t *testing.T) {
 	for name, script := range map[string]string{
 		"another seed passes":         fail + runner + "suite",
 		"it passed before":            pass + fail,
-		"it fails again":              fail + pass + runner + "record; " + fail,
+		"it fails again":              fail + pass + share + fail,
 		"an earlier commit passes":    fail + "git checkout -q HEAD^; " + pass + "git checkout -q -",
 		"another branch passes":       fail + "git checkout -q -b side; echo >>go.mod; git commit -qam side; " + pass + "git checkout -q -",
 		"the commit is amended":       fail + "echo >>go.mod; git commit -qa --amend -m amended; " + runner + "program product",
+		"its record is discarded":     fail + runner + "record; rm test-results.txt",
+		"its record is reverted":      fail + share + "git revert --no-edit HEAD",
+		"the clock was ahead before":  pass + "sed -i 's/ 2[0-9]*-/ 2999-/' ../cache/conclave/results.txt; " + fail,
 		"the part does not run":       fail + "echo echo all: NOT RUN >../suite.sh; " + pass,
 		"only the short form passes":  strings.Replace(fail, "scripts/", "CONCLAVE_LONG=1 scripts/", 1) + pass,
 		"uncommitted changes pass it": fail + "touch new; " + pass + "rm new",
@@ -90,7 +93,7 @@ func TestOnlyAPassOfTheSameRunClearsAFailure(t *testing.T) {
 			s.commit(t)
 			s.bash(t, runner+"all; "+script)
 			outputHas(t, s.runs(t, runner+"report", "exit 1"), `suite +2 +7L? .*FAILED`)
-			s.bash(t, runner+"record")
+			s.bash(t, share)
 			s.moveToNewMachine(t)
 			s.runs(t, "echo 'echo $CONCLAVE_SEED >>../ran' >../suite.sh; "+runner+"all", "suite 7 exit 0")
 		})
@@ -107,17 +110,6 @@ func TestAPassCountsOnlyInItsOwnHistory(t *testing.T) {
 	s.runs(t, "echo false >../suite.sh; "+runner+"suite", "suite exit 1")
 	outputHas(t, s.runs(t, "rm ../suite.sh; "+runner+"all", "suite exit 0"), "suite .*passed, after a failure")
 	outputHas(t, s.runs(t, "git clone -q --depth 2 file://$PWD ../shallow; cd ../shallow; "+runner+"report", "exit 2"), "--unshallow")
-}
-
-func TestRecordingCommitsNoFileAndEachResultOnce(t *testing.T) {
-	s := slowSandbox(t)
-	s.add(t, "../suite.sh", "scripts/test.sh record") // while the gate runs
-	s.runs(t, runner+"program; "+runner+"all", "program suite product exit 0")
-	s.bash(t, "touch new; git add new; "+runner+"record; "+runner+"record")
-	got := s.bash(t, "git log --format=%B | grep -c ^Test-Result:; git log --oneline --grep=Record | wc -l; git status --porcelain")
-	if got != "3\n2\nA  new\n" {
-		t.Errorf("the results, the commits and the status are:\n%s", got)
-	}
 }
 
 func TestASearchRunsThePartsThatTakeASeed(t *testing.T) {

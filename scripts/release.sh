@@ -44,6 +44,8 @@ tags=$(git tag --points-at HEAD --list 'v[0-9]*' 2>/dev/null) || tags=
 [[ -z $tags || $tags == "$tag" ]] || die "this commit has the tag ${tags//$'\n'/, }, but cmd/internal/process/version/VERSION says $version, whose tag is $tag"
 if [ -z "$trial" ]; then
   [[ $version != *-dev ]] || die "$version is a build between releases; write the release's number to cmd/internal/process/version/VERSION, or add --trial"
+  # The gate ignores changes to this file, but Go would mark the programs as modified.
+  [ -z "$(git status --porcelain -- test-results.txt)" ] || die "test-results.txt has changed; commit it, which keeps the results, and tag that commit"
   [ -z "$(git status --porcelain)" ] || die "there are changes that are not committed; a release is made of what everybody can check out"
   [ -n "$tags" ] || die "this commit has no tag; make one: git tag -s $tag"
   [ -r "${CONCLAVE_RELEASE_KEY:-}" ] || die "name the SSH key to sign with in CONCLAVE_RELEASE_KEY"

@@ -24,7 +24,8 @@ func newSandbox(t *testing.T) sandbox {
 	testgate.NeedProgram(t, "git")
 	s := sandbox(filepath.Join(t.TempDir(), "checkout"))
 	for _, name := range []string{
-		"test.sh", "fuzz.sh", "patches.sh", "release.sh", "test/table.sh", "test/results.sh", "test/gate.sh", "test/released.sh", "test/run.sh",
+		"test.sh", "fuzz.sh", "patches.sh", "release.sh", "../.gitattributes",
+		"test/table.sh", "test/results.sh", "test/gate.sh", "test/released.sh", "test/run.sh",
 	} {
 		text, err := os.ReadFile(name)
 		if err != nil {
@@ -105,6 +106,8 @@ func (s sandbox) commit(t *testing.T) {
 const (
 	machine = `env -u GOFLAGS -u CONCLAVE_LONG -u CONCLAVE_RELEASES -u CONCLAVE_SEED GOCACHE=$PWD/../cache `
 	runner  = machine + `scripts/test.sh `
+	// share records the results in a commit that changes nothing else.
+	share = runner + "record; git add test-results.txt; git commit -q -m results; "
 )
 
 // slowSandbox begins a test that runs the runner several times.

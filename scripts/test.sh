@@ -6,7 +6,7 @@
 #       quick, fuzz, interop, seeded     the quick run; every fuzz target; every product in interop/; every part that takes a seed
 #   ./scripts/test.sh all                runs all that the release gate still needs; interrupt it, and run it again to continue
 #   ./scripts/test.sh report             shows the results and the dependencies' patch releases, and fails unless the gate is passed
-#   ./scripts/test.sh record             writes this machine's results to the message of an empty commit, for other machines
+#   ./scripts/test.sh record             adds this machine's results to test-results.txt; commit that file with your next change
 #   ./scripts/test.sh parts              describes every part
 #
 # The seed (default 1) decides the operations of the fault campaigns and the property tests. With CONCLAVE_LONG=1 the parts have their
