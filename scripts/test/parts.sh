@@ -29,10 +29,10 @@ packages() {
 
 # The parts that guard the promises which .ci/run omits. A release needs both lists on its own files: see gate.sh.
 promises=(
-  api older upgrade-softhsm migrate                    # compatibility and migration
-  slow-fsm slow-hsm e2e-devices e2e-custody            # the state, devices and custody
-  e2e-history sequences leave wallets race race-cluster
-  generate modules release                             # the build
+  api upgrade-softhsm migrate               # compatibility and migration
+  slow-fsm slow-hsm e2e-devices e2e-custody # the state, devices and custody
+  e2e-history sequences leave wallets
+  generate modules release                  # the build
 )
 
 # The quick run.
@@ -152,21 +152,6 @@ part_slow-fsm() {
 
 part sequences "every sequence of five steps keeps the versions that are needed, and destroys the others"
 part_sequences() { gotest -v -run '^TestEverySequence' ./fsm -kept.depth 5; }
-
-# The race detector compiles everything again in any case, so it can do without what a debugger needs.
-raced() { limit=$long_limit gotest -race -gcflags=all=-dwarf=false "$@"; }
-
-# TestMovedNode runs only without the detector: raft v1.7.3 reads a peer's id without its lock (updateLastAppended) while it stores the
-# peer's new address, and the same id with it.
-unraced=(TestSoak TestMovedNode TestDisksThatLie)
-
-concurrent="$node ./transport/pipeline ./transport/client ./vault ./vault/uses ./vault/guard ./vault/audit/usage ./vault/audit/journal"
-concurrent+=" ./vault/custody/seal ./vault/identity/members ./vault/audit/feed ./vault/audit/archive ./vault/control ./hsm/internal/drain"
-part race "the short tests of the packages in which goroutines meet, with the race detector"
-part_race() { raced -short -skip "$(exactly "${unraced[@]}")" $concurrent; }
-
-part race-cluster "the short tests of cluster, with the race detector"
-part_race-cluster() { raced -short -skip "$(exactly "${unraced[@]}")" ./cluster ./cluster/lease; }
 
 # Checks of the source.
 
@@ -304,13 +289,17 @@ part_compose() {
     { echo "Docker engine $found is here, and the compose test did not pass"; return 1; }
 }
 
+# like_a_release COMMAND… compiles with the flags of scripts/release.sh, so that it shares a platform's packages with the part release.
+like_a_release() { GOFLAGS="$(go env GOFLAGS) -trimpath '-gcflags=all=-dwarf=false -c=1'" "$@"; }
+
 # The same program, static, with the embedded token only. The runtime's experiment that erases temporaries is only in such a build.
 part portable "the program without cgo, and the erasing of temporaries"
 part_portable() {
   export CGO_ENABLED=0
-  go build -o /dev/null ./cmd/conclave
-  go vet ./hsm/... ./cmd/...
-  gotest -skip '^TestSoak$' ./hsm/... ./cmd/internal/node/token
+  like_a_release go build -o /dev/null ./cmd/conclave
+  like_a_release go vet ./hsm/... ./cmd/...
+  gotest ./hsm/pkcs11 ./cmd/internal/node/token
+  gotest -short ./hsm/... # cgo changes no other package of hsm, so their long tests would repeat the part slow-hsm
   GOEXPERIMENT=runtimesecret gotest -run 'TestConformance/(use|drain|concurrent_use|decryption|swaps)|TestNothingOfAKeyIsLeft' ./hsm/soft
 }
 
@@ -324,8 +313,8 @@ part_systems() {
     paste -sd , | sed 's/.*/{"Replace": {&}}/' >"$work/untested.json"
   for target in windows/amd64 darwin/arm64; do
     export GOOS=${target%/*} GOARCH=${target#*/}
-    go build -o /dev/null ./cmd/conclave
-    go vet -overlay "$work/untested.json" $(go list -deps ./cmd/conclave | grep "^$module/")
+    like_a_release go build -o /dev/null ./cmd/conclave
+    like_a_release go vet -overlay "$work/untested.json" $(go list -deps ./cmd/conclave | grep "^$module/")
   done
 }
 
@@ -337,23 +326,39 @@ part fuzz-vault "each fuzz target of vault" fuzz=vault
 part fuzz-front "each fuzz target of transport and cmd" fuzz='transport cmd'
 part fuzz-wallets "our Ethereum and Solana parsers are fuzzed against those of geth and solana-go" fuzz=interop/wallets
 
-# The whole race run takes hours, and a test binary's limit is one hour. The tests of fsm and of the node are shared out by their names.
+# The race detector. It compiles everything again in any case, so it can do without what a debugger needs.
+raced() { limit=$long_limit gotest -race -gcflags=all=-dwarf=false "$@"; }
+
+# TestMovedNode runs only without the detector: raft v1.7.3 reads a peer's id without its lock (updateLastAppended) while it stores the
+# peer's new address, and the same id with it.
+unraced=(TestSoak TestMovedNode TestDisksThatLie)
 raced_whole() { raced -skip "$(exactly "${unraced[@]}")" "$@"; }
+
+# raced_concurrent PATTERN runs the tests that start goroutines, in those folders. scripts/racetests finds them in the source.
+raced_concurrent() {
+  local chosen whole partly code=0
+  chosen=$(go run ./scripts/racetests $(packages | grep -E "^\./($1)(/|\$)" | grep -vxF $node))
+  [ -n "$chosen" ] || { echo "no test in $1 starts a goroutine"; return 1; }
+  whole=$(awk 'NF == 1' <<<"$chosen")
+  partly=$(awk 'NF > 1 { print $1 }' <<<"$chosen")
+  [ -z "$whole" ] || raced_whole $whole || code=1
+  [ -z "$partly" ] || raced_whole -run "$(exactly $(cut -s -d ' ' -f 2- <<<"$chosen"))" $partly || code=1
+  return $code
+}
+
 part race-core "all tests of cluster, hsm and internal, with the race detector"
 part_race-core() { raced_whole ./cluster/... ./hsm/... ./internal/...; }
-part race-fsm-limit "the test of fsm that fills the table of requests, with the race detector"
-part_race-fsm-limit() { raced -run '^TestLimitOfRequests$' ./fsm; }
-part race-fsm-search "the exhaustive searches of fsm, with the race detector"
-part_race-fsm-search() { raced -run '^Test(EverySequence|TheExhaustiveCheck)' ./fsm; }
-part race-fsm "the other tests of fsm, with the race detector"
-part_race-fsm() { raced -skip '^Test(LimitOfRequests$|EverySequence|TheExhaustiveCheck)' ./fsm/...; }
-part race-vault "all tests of vault and transport, with the race detector"
-part_race-vault() { raced_whole ./vault/... ./transport/...; }
-part race-cmd "all tests of the commands, with the race detector"
+part race-fsm "the tests of fsm that start goroutines, with the race detector"
+part_race-fsm() { raced_concurrent fsm; }
+part race-vault "the tests of vault and transport that start goroutines, with the race detector"
+part_race-vault() { raced_concurrent 'vault|transport'; }
+part race-cmd "the tests of the commands that start goroutines, with the race detector"
 part_race-cmd() {
   ./scripts/packages.sh install awscli:aws # for TestBackupsToS3
-  raced_whole $(packages | grep '^./cmd/' | grep -vxF $node)
+  raced_concurrent cmd
 }
+
+# A test binary's limit is one hour, so the tests of the node are shared out by their names.
 part race-node-a "the tests of the node whose names begin with A, with the race detector"
 part_race-node-a() { raced_whole -run '^TestA' $node; }
 part race-node-b "the tests of the node whose names begin with B to N, with the race detector"
