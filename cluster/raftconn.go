@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// raftEntries is how many entries a leader sends at once: the most that a node of release 0.3 accepts.
+	// raftEntries is how many entries a leader sends at once: the most that a node accepts.
 	raftEntries = maxPackedItems
 	// raftMessageBytes bounds the data of the entries that are sent at once, so that they arrive within raftIOTimeout at 0.5 Mbit/s.
 	raftMessageBytes = 256 << 10

@@ -248,7 +248,6 @@ func firstMessage(q raft.AppendEntriesRequest) raft.AppendEntriesRequest {
 			break
 		}
 	}
-	capCommit(&q) // a follower of release 0.3 does not
 	return q
 }
 

@@ -66,8 +66,7 @@ func (v *KeyVersion) signOff(x *execution, byName bool) {
 	}
 	// The sign-off ends a hold, so that a class with auto_destroy can schedule the destruction again.
 	//
-	// From HoldLevel on, a range skips a held version. At level 6 it ends the hold if the version is not kept, so proposers end the range
-	// before such a version: see Schedule.FirstHeldVersion.
+	// From HoldLevel on, a range skips a held version. At level 6 it ends the hold if the version is not kept.
 	if v.DestroyIfFinished && x.state.keepsVersions() {
 		v.Held = nil
 	}

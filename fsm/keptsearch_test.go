@@ -165,11 +165,8 @@ func (w *world) refuse(n fsm.Version, r fsm.Refusal) {
 	}
 }
 
-// signOffRange stops the range where a node would, and reports whether the state machine accepts it.
+// signOffRange reports whether the state machine accepts the range.
 func (w *world) signOffRange(below fsm.Version) bool {
-	if first, found := w.state.Schedule().FirstHeldVersion(w.state.KeyRecord(searchedKey), below); found && !w.as07 {
-		below = first.Version
-	}
 	held := [2]bool{w.holdsOrders() && w.version(1).Held != nil, w.holdsOrders() && w.version(2).Held != nil}
 	return provided(w.apply(fsm.SignOff{Name: searchedKey, Below: below, Grant: w.grant}), func() { w.promise.signOffRange(below, held) })
 }
@@ -634,20 +631,17 @@ func TestEverySequenceKeepsWhatIsNeededAndDestroysTheRest(t *testing.T) {
 	if testing.Short() {
 		depth = 3
 	}
-	// Level 6 is frozen and still served. Its nodes' guards can change, and one step less finds their faults.
-	for level, depth := range map[uint32]int{fsm.KeptLevel: max(depth-1, 3), fsm.FeatureLevel: depth} {
-		for name, class := range searchedClasses() {
-			t.Run(fmt.Sprintf("%s at level %d", name, level), func(t *testing.T) {
-				found := explore(t, level, class, depth)
-				t.Logf("depth %d: %d states", depth, len(found.seen))
-				for fault, path := range found.faults {
-					t.Errorf("%s: %s", fault, path)
-				}
-				if found.gone == 0 {
-					t.Error("no sequence destroys a version")
-				}
-			})
-		}
+	for name, class := range searchedClasses() {
+		t.Run(name, func(t *testing.T) {
+			found := explore(t, fsm.FeatureLevel, class, depth)
+			t.Logf("depth %d: %d states", depth, len(found.seen))
+			for fault, path := range found.faults {
+				t.Errorf("%s: %s", fault, path)
+			}
+			if found.gone == 0 {
+				t.Error("no sequence destroys a version")
+			}
+		})
 	}
 }
 
@@ -690,25 +684,19 @@ func TestTheExhaustiveCheckFindsTheJobsThatOverruledAPerson(t *testing.T) {
 	}
 }
 
-// A node whose report of a search arrives late leaves a version held and not kept. At level 6 only the proposer keeps a range from ending
-// that hold, so a report that commits after its check is too late. From level 7, Apply does.
+// A node whose report of a search arrives late leaves a version held and not kept. At level 6 a range ends that hold, which shows
+// that the search can find the fault.
 func TestNoSequenceEndsAHoldThatADoubtCaused(t *testing.T) {
-	for _, c := range []struct {
-		level                uint32
-		unchecked, overrules bool
-	}{{fsm.KeptLevel, true, true}, {fsm.KeptLevel, false, false}, {fsm.HoldLevel, false, false}} {
-		w := firstWorld(t, c.level, searchedClasses()["auto_destroy"]).take("the job signs off up to 1", "time passes")
+	for level, overrules := range map[uint32]bool{fsm.KeptLevel: true, fsm.HoldLevel: false} {
+		w := firstWorld(t, level, searchedClasses()["auto_destroy"]).take("the job signs off up to 1", "time passes")
 		w = w.after(step{"a doubt holds 1", func(w *world) bool {
 			w.promise.search(1, false)
 			w.report(1, fsm.UsedVersion{Searched: true})
 			return w.version(1).Held != nil && !w.isKept(1)
 		}})
-		w.as07 = c.unchecked
-		if _, checks := w.state.Schedule().FirstHeldVersion(w.state.KeyRecord(searchedKey), 3); checks != (c.level == fsm.KeptLevel) {
-			t.Errorf("at level %d, the proposer stops the range: %t", c.level, checks)
-		}
-		if found := w.explore(2); (len(found.overruled) > 0) != c.overrules || (!c.unchecked && len(found.faults) > 0) {
-			t.Errorf("%+v: the faults are %q", c, found.faults)
+		w.as07 = overrules
+		if found := w.explore(2); (len(found.overruled) > 0) != overrules || (!overrules && len(found.faults) > 0) {
+			t.Errorf("at level %d, the faults are %q", level, found.faults)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -26,6 +27,8 @@ func aboveLevel(s *State) string {
 	}
 	return ""
 }
+
+const raiseToServe = "conclave level raise 7"
 
 type laterPart struct {
 	Old string `cbor:"1,keyasint,omitempty"`
@@ -92,7 +95,7 @@ func TestAFieldOfALaterLevelIsRefused(t *testing.T) {
 			}
 			applied, changed := runAt(1, c.command, 0)
 			for _, r := range []Result{stateAt(1).Admits(c.command), applied} {
-				explained := strings.Contains(r.Message, c.field) && strings.HasSuffix(r.Message, "conclave level raise 2")
+				explained := strings.Contains(r.Message, c.field) && strings.HasSuffix(r.Message, raiseToServe)
 				if later && (r.Code != CodeUnsupported || !explained) || !later && r.Code != CodeOK || changed == later {
 					t.Errorf("at level 1: %+v, changed the state: %t", r, changed)
 				}
@@ -105,7 +108,7 @@ func TestAFieldOfALaterLevelIsRefused(t *testing.T) {
 }
 
 func TestACommandOfALaterLevelIsRefused(t *testing.T) {
-	const want = "cluster.later needs feature level 2, and the cluster is at level 1: upgrade every node, then run: conclave level raise 2"
+	const want = "cluster.later needs feature level 2, and the cluster is at level 1: upgrade every node, then run: " + raiseToServe
 	if r, changed := runAt(1, laterCommand{}, Level2); r.Code != CodeUnsupported || r.Message != want || changed {
 		t.Errorf("at level 1: %+v, changed the state: %t", r, changed)
 	}
@@ -114,17 +117,24 @@ func TestACommandOfALaterLevelIsRefused(t *testing.T) {
 	}
 }
 
-// The refusal names the next level, because levels are raised one at a time.
 func TestACommandOfLevel3IsRefusedBelowIt(t *testing.T) {
-	for level, advice := range map[uint32]string{1: "level raise 2", 2: "level raise 3"} {
+	for _, level := range []uint32{1, 2} {
 		r, changed := runAt(level, laterCommand{}, Level3)
-		explained := strings.Contains(r.Message, "needs feature level 3") && strings.HasSuffix(r.Message, advice)
+		explained := strings.Contains(r.Message, "needs feature level 3") && strings.HasSuffix(r.Message, raiseToServe)
 		if r.Code != CodeUnsupported || !explained || changed {
 			t.Errorf("at level %d: %+v, changed the state: %t", level, r, changed)
 		}
 	}
 	if r, changed := runAt(3, laterCommand{}, Level3); r.Code != CodeOK || !changed {
 		t.Errorf("at level 3: %+v, changed the state: %t", r, changed)
+	}
+}
+
+func TestARefusalNamesTheNextLevelThatServes(t *testing.T) {
+	for level, want := range map[uint32]uint32{0: ServingLevel, ServingLevel - 1: ServingLevel, ServingLevel: ServingLevel + 1} {
+		if r := stateAt(level).Requires(ServingLevel+2, "it"); !strings.HasSuffix(r.Message, fmt.Sprint("conclave level raise ", want)) {
+			t.Errorf("at level %d: %s", level, r.Message)
+		}
 	}
 }
 
@@ -135,7 +145,7 @@ func TestAGrantCannotNameAnActionOfALaterLevel(t *testing.T) {
 	older := refused(check(1), 0) // an older release does not know the name
 	byAction["key.later"] = &Deed{Action: "key.later", Who: KeyUsers, Traits: Level2}
 	defer delete(byAction, "key.later")
-	if err := check(1); err == nil || refused(err, 0).Code != older.Code || !strings.Contains(err.Error(), "conclave level raise 2") {
+	if err := check(1); err == nil || refused(err, 0).Code != older.Code || !strings.Contains(err.Error(), raiseToServe) {
 		t.Errorf("at level 1: %v; an older release says %+v", err, older)
 	}
 	if err := check(2); err != nil {

@@ -7,7 +7,7 @@ import "iter"
 
 // ServingLevel is the lowest feature level at which a cluster serves applications. The data of lower levels still opens and replays, and
 // such a cluster accepts the calls that lead to a raise or take something out of use.
-const ServingLevel = 6
+const ServingLevel = 7
 
 // NotServingYet is the argument of Machine.NoteServingSince for a cluster that is still below ServingLevel.
 const NotServingYet = maxTime

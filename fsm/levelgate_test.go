@@ -1,6 +1,9 @@
 package fsm_test
 
 import (
+	"bytes"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/conclave-vault/conclave/fsm"
@@ -32,4 +35,63 @@ func TestADestructionFromBeforeTheRaiseWaitsItsWholePeriodAgain(t *testing.T) {
 	if len(listed) != 1 || listed[0] != date || s.key("k").Versions[0].DestroyAt != due.At {
 		t.Errorf("the postponed dates are %v, and the stored one is %s", listed, s.key("k").Versions[0].DestroyAt)
 	}
+}
+
+// The advice in a refusal follows ServingLevel, so it differs between releases, and nothing that is hashed may have it. Each command
+// of each release is applied at the oldest level, and is also replayed there by a restore, which logs why it holds a key.
+func TestNoEventStoresTheAdviceToRaise(t *testing.T) {
+	t.Parallel()
+	const advice = "level raise"
+	corpora, err := filepath.Glob("testdata/release-*/entries.cbor.gz")
+	if err != nil {
+		t.Fatal(err)
+	}
+	backup := cluster(t, true).m.State()
+	refusals, restores := 0, 0
+	for _, corpus := range corpora {
+		for _, tr := range readTranscript(t, corpus) {
+			e, err := fsm.DecodeEntry(tr.Entry)
+			if err != nil || tr.Result.Code != fsm.CodeOK || tr.Alone {
+				continue
+			}
+			m := fsm.Continue(backup)
+			r, events, err := m.Apply(backup.Applied()+1, tr.Entry)
+			if err != nil || !strings.Contains(r.Message, advice) {
+				continue
+			}
+			refusals++
+			var stored bytes.Buffer
+			if err := m.Publish().WriteSnapshot(&stored); err != nil {
+				t.Fatal(err)
+			}
+			if fsm.DeedOf(e.Command).Has(fsm.Restricts) {
+				restores++
+				events = append(events, replayedBy(t, backup, e)...)
+			}
+			for _, event := range events {
+				stored.Write(event.Encode())
+			}
+			if strings.Contains(stored.String(), advice) {
+				t.Errorf("%s stores the advice: %+v", tr.action(), events)
+			}
+		}
+	}
+	if refusals == 0 || restores == 0 {
+		t.Errorf("%d commands were refused for their level, and %d of them were replayed", refusals, restores)
+	}
+}
+
+// replayedBy returns the events of a restore whose lost log has one entry.
+func replayedBy(t *testing.T, backup *fsm.State, e fsm.Entry) []fsm.Event {
+	t.Helper()
+	command, err := fsm.EncodeCommand(e.Command)
+	if err != nil {
+		t.Fatal(err)
+	}
+	lost := fsm.Event{Index: backup.Applied() + 1, Time: backup.Time(), Actor: e.Actor, Action: fsm.ActionOf(e.Command), Command: command}
+	_, events, err := fsm.Continue(backup).Replay(backup.Time(), e.Actor, fsm.LostLog{Events: []fsm.Event{lost}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return events
 }

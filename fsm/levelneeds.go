@@ -79,7 +79,8 @@ func (n need) at(level uint32) Result {
 		return Result{}
 	}
 	const format = "%s needs feature level %d, and the cluster is at level %d: upgrade every node, then run: %s"
-	raise := suggest.Command("conclave level raise %d", max(level, oldestLevel)+1)
+	// A raise to less than ServingLevel would end the rollback, and the cluster would still serve nothing.
+	raise := suggest.Command("conclave level raise %d", max(level+1, ServingLevel))
 	return Result{Code: CodeUnsupported, Message: fmt.Sprintf(format, n.what, n.level, level, raise)}
 }
 

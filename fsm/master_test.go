@@ -550,7 +550,7 @@ func TestAStolenNodeExposesTheMasterUntilItIsRotated(t *testing.T) {
 
 func TestANodeThatIsBeingRemovedCanBeReportedAsStolen(t *testing.T) {
 	s := cluster(t, true)
-	s.raiseTo(fsm.ServingLevel)
+	s.raiseTo(6)
 	removal, theft := s.must(fsm.RemoveNode{Node: "n3"}), fsm.RemoveNode{Node: "n3", Stolen: true, Reason: "taken"}
 	s.turnsDown(theft, fsm.CodeConflict, "is being removed")
 	s.raiseTo(fsm.FeatureLevel)

@@ -120,6 +120,7 @@ func (k *Key) checkKeepHolds(s *State, v *KeyVersion) error {
 	} else if !v.CompromisedAt.IsZero() {
 		why = "the version is compromised"
 	}
-	return refuse(CodeState, "key %s version %d is destroyed at %s, and keeping it does not hold that, because %s; to stop it, run: %s",
-		k.Name, v.Version, stamp(v.DestroyAt), why, suggest.Command("conclave key cancel-destroy %s", k.argsOf(v.Version)))
+	// The text has no date, because the raise may have postponed the stored one: see Schedule.DestructionDate.
+	return refuse(CodeState, "key %s version %d will be destroyed, and keeping it does not hold that, because %s; to stop it, run: %s",
+		k.Name, v.Version, why, suggest.Command("conclave key cancel-destroy %s", k.argsOf(v.Version)))
 }

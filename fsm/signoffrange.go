@@ -64,17 +64,3 @@ func (c ChangeKey) checkOverrulesNobody(x *execution, k *Key, versions []Version
 	}
 	return nil
 }
-
-// FirstHeldVersion tells the proposer of a sign-off where its range must stop. It returns the first version in the range whose destruction
-// is on hold, but which is not a kept version. Apply skips kept versions but would sign this version off, and that would end the hold.
-//
-// It finds nothing at any level but KeptLevel. Below it a sign-off never ends a hold, and from HoldLevel on Apply skips such a version.
-func (s Schedule) FirstHeldVersion(k *Key, below Version) (first Skipped, found bool) {
-	for i := range k.Versions {
-		v := &k.Versions[i]
-		if v.Version < below && v.isHeldForOfficer() && s.state.FeatureLevel() == KeptLevel && s.Kept(k, v) == nil {
-			return v.skippedAsHeld(), true
-		}
-	}
-	return Skipped{}, false
-}

@@ -30,7 +30,7 @@ func withMACKeys(t *testing.T, level uint32) *stage {
 }
 
 func TestNoBuiltInClassRotatesAnHMACKey(t *testing.T) {
-	for _, level := range []uint32{fsm.ServingLevel, fsm.FeatureLevel} {
+	for _, level := range []uint32{fsm.StableMACLevel - 1, fsm.FeatureLevel} {
 		s := withMACKeys(t, level)
 		s.clock = s.clock.Add(2 * standardRotation)
 		state := s.m.State()
@@ -53,8 +53,8 @@ func TestNoBuiltInClassRotatesAnHMACKey(t *testing.T) {
 
 // A leader of an earlier release proposes such a rotation, and old logs contain it.
 func TestReplicasAcceptTheRotationOfAnHMACKeyOnlyBelowLevel7(t *testing.T) {
-	for level, want := range map[uint32]fsm.Code{fsm.ServingLevel: fsm.CodeOK, fsm.FeatureLevel: fsm.CodeVersionConflict} {
-		s := withMACKeys(t, fsm.ServingLevel)
+	for level, want := range map[uint32]fsm.Code{fsm.StableMACLevel - 1: fsm.CodeOK, fsm.FeatureLevel: fsm.CodeVersionConflict} {
+		s := withMACKeys(t, fsm.StableMACLevel-1)
 		s.raiseTo(level)
 		s.clock = s.clock.Add(standardRotation + time.Hour)
 		k := s.key("index")
@@ -71,7 +71,7 @@ func TestReplicasAcceptTheRotationOfAnHMACKeyOnlyBelowLevel7(t *testing.T) {
 }
 
 func TestAnOldVersionOfAnHMACKeyCanBePrimaryAgainFromLevel7(t *testing.T) {
-	for level, want := range map[uint32]fsm.Code{fsm.ServingLevel: fsm.CodeConflict, fsm.FeatureLevel: fsm.CodeOK} {
+	for level, want := range map[uint32]fsm.Code{fsm.StableMACLevel - 1: fsm.CodeConflict, fsm.FeatureLevel: fsm.CodeOK} {
 		s := withMACKeys(t, level)
 		s.clock = s.clock.Add(standardRotation + time.Hour)
 		if r, _ := s.apply(fsm.UpdateKey{Name: "index", RotateEvery: new(2 * standardRotation)}); r.Code != want {

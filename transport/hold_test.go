@@ -49,24 +49,6 @@ func TestADestructionOfAUsedVersionNeedsTheStatement(t *testing.T) {
 	w.c.WantDated("k", 0)
 }
 
-func TestLevel6IgnoresTheStatement(t *testing.T) {
-	w, ctx := watchedAtLevel(t, fsm.HoldLevel-1), t.Context()
-	ciphertext := w.usedKey()
-	w.change("k", 0, vaultpb.KeyAction_KEY_ACTION_DEACTIVATE)
-	for _, unneeded := range []bool{false, true} {
-		would, err := w.admin.CheckKeyChange(ctx, &vaultpb.ChangeKeyRequest{Name: "k", Action: destroys, Unneeded: unneeded})
-		if must(t, err); would.GetRefused() != "" || would.GetNeedsUnneeded() != "" {
-			t.Errorf("the dry run says %v", would)
-		}
-	}
-	_, err := w.admin.Keys().DestroyUnneeded(ctx, "k", "old", 0)
-	must(t, err)
-	if _, err := w.admin.Decrypt(ctx, &vaultpb.DecryptRequest{Name: "k", Ciphertext: ciphertext}); kind.Of(err) != kind.KeyState {
-		t.Error(err)
-	}
-	w.c.WantDated("k", 0)
-}
-
 func TestTheAlertForAHoldNamesTheCaller(t *testing.T) {
 	w, ctx := newWatched(t), t.Context()
 	ciphertext, app := w.usedKey(), clientAs(w.c, fsm.RoleUser, "app")

@@ -65,7 +65,7 @@ func TestACancellationOutlastsAJobsRange(t *testing.T) {
 	s := newStored(t, "aes-256-gcm")
 	job := s.cancelSecond()
 	reply := s.signOffBelow(job, 4)
-	if all := reply.GetSkipped(); len(all) != 1 || all[0].GetVersion() != 2 || all[0].GetCause() != "cancelled" || reply.GetStopped() {
+	if all := reply.GetSkipped(); len(all) != 1 || all[0].GetVersion() != 2 || all[0].GetCause() != "cancelled" {
 		t.Errorf("the reply: %v", reply)
 	}
 	s.signedOff(1, 3)
@@ -97,7 +97,7 @@ func TestTheRaiseFindsAWithdrawalThatASignOffHasReplaced(t *testing.T) {
 	s.c.Propose(fsm.SignOff{Name: "k", Below: 3})
 	s.signedOff(1, 2)
 
-	s.ok(s.admin.RaiseFeatureLevel(t.Context(), &vaultpb.RaiseFeatureLevelRequest{Level: fsm.KeptLevel}))
+	s.ok(s.admin.RaiseFeatureLevel(t.Context(), &vaultpb.RaiseFeatureLevelRequest{Level: fsm.ServingLevel}))
 	if all := s.signOffBelow(s.admin, 3).GetSkipped(); len(all) != 1 || all[0].GetVersion() != 1 {
 		t.Errorf("a range skips %v", all)
 	}

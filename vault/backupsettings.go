@@ -20,8 +20,8 @@ func (b *Backups) offerSettings(own backup.Settings) {
 	control.Handle(b.plane, kindSettings, func(context.Context, struct{}) (backup.Settings, error) { return own, nil })
 }
 
-// collectSettings asks every node for its settings, to include them in a backup. It leaves out the nodes that are down or run an older
-// release, because a backup must not depend on them.
+// collectSettings asks every node for its settings, to include them in a backup. It leaves out the nodes that are down,
+// because a backup must not depend on them.
 func (b *Backups) collectSettings(ctx context.Context, s *fsm.State) map[fsm.NodeID]backup.Settings {
 	type answer struct {
 		node     fsm.NodeID

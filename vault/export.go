@@ -29,8 +29,7 @@ type Exported struct {
 	Version   fsm.Version   `cbor:"version"`
 	Algorithm hsm.Algorithm `cbor:"algorithm"`
 	Wrapped   []byte        `cbor:"wrapped"`
-	Index     uint64        `cbor:"index"`              // of a state that has the export in its log
-	Unpadded  bool          `cbor:"unpadded,omitempty"` // nothing follows the key; nodes of 0.7 and 1.0.0-rc.1 warn without it
+	Index     uint64        `cbor:"index"` // of a state that has the export in its log
 	Warnings  []string      `cbor:"-"`
 }
 
@@ -131,7 +130,6 @@ func (ks *Keys) exportHere(ctx context.Context, q exportQuery) (Exported, error)
 	}
 	return Exported{
 		Node: ks.plane.Node, Version: sel.Version.Version, Algorithm: hsm.Algorithm(sel.Key.Algorithm), Wrapped: wrapped, Index: sel.Index,
-		Unpadded: !hsm.PadsExports(ks.model, hsm.Algorithm(sel.Key.Algorithm)),
 	}, nil
 }
 

@@ -18,9 +18,6 @@ func (ks *Keys) importKeyMaterial(ctx context.Context, q importQuery, w Wrapped)
 	if (w.Source == "") != (w.Version == 0) {
 		return imported{}, fmt.Errorf("%w: a moved version needs both its source and its number there", control.ErrInvalid)
 	}
-	if r := ks.plane.State().Requires(fsm.MoveLevel, "moving a key from another vault"); w.Source != "" && r.Code != fsm.CodeOK {
-		return imported{}, &control.Refused{Code: r.Code, Message: r.Message}
-	}
 	q.ImportKey, q.Wrapped, q.Form, q.Version = w.ImportKey, w.Bytes, w.Form, w.Version
 	made, err := ks.askHolder(ctx, q)
 	if err != nil || made.storedIn(ks.plane.State(), q.Name) { // the key is already stored, so this request is a repetition

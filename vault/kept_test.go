@@ -32,12 +32,8 @@ type aging struct {
 }
 
 func withAging(t *testing.T, class fsm.Class, algorithm hsm.Algorithm, test func(*aging)) {
-	withAgingAtLevel(t, fsm.FeatureLevel, class, algorithm, test)
-}
-
-func withAgingAtLevel(t *testing.T, level uint32, class fsm.Class, algorithm hsm.Algorithm, test func(*aging)) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &aging{Cluster: vaulttest.StartAtLevel(t, level, "n1", "n2"), t: t}
+		a := &aging{Cluster: vaulttest.Start(t, "n1", "n2"), t: t}
 		class.Name = "aging"
 		class.Lease = fsm.LeaseLeased
 		class.UsageLog = fsm.UsageBuffered
@@ -236,8 +232,8 @@ func TestTheCalendarHasTheDatesOfAVersionsFate(t *testing.T) {
 }
 
 // withWaitingVersion has a class schedule the destruction of version 1, which only a sign-off has finished.
-func withWaitingVersion(t *testing.T, level uint32, test func(*aging)) {
-	withAgingAtLevel(t, level, fsm.Class{ProtectInUse: time.Hour, AutoDestroy: time.Hour}, hsm.AES256GCM, func(a *aging) {
+func withWaitingVersion(t *testing.T, test func(*aging)) {
+	withAging(t, fsm.Class{ProtectInUse: time.Hour, AutoDestroy: time.Hour}, hsm.AES256GCM, func(a *aging) {
 		a.signOff()
 		time.Sleep(time.Hour + time.Minute)
 		if v := a.first(); v.DestroyAt.IsZero() {
@@ -248,10 +244,10 @@ func withWaitingVersion(t *testing.T, level uint32, test func(*aging)) {
 }
 
 func TestASearchThatHoldsADestructionKeepsTheVersion(t *testing.T) {
-	withWaitingVersion(t, fsm.FeatureLevel, func(a *aging) {
+	withWaitingVersion(t, func(a *aging) {
 		a.Node("n2").Misuse.Observe(misuse.Call{Caller: a.app, Action: fsm.OpDecrypt, Key: "k", Versions: []fsm.Version{1}, Searched: true})
 		out := a.signOff() // the leader collects the report first
-		if len(out.Versions) != 0 || len(out.Skipped) != 1 || out.Skipped[0].Cause != fsm.BecauseAsked || out.Stopped {
+		if len(out.Versions) != 0 || len(out.Skipped) != 1 || out.Skipped[0].Cause != fsm.BecauseAsked {
 			a.t.Errorf("the next range: %+v", out)
 		}
 		if v := a.first(); v.Held == nil || v.Kept == nil || v.Kept.Caller != a.app.ID {
@@ -260,29 +256,11 @@ func TestASearchThatHoldsADestructionKeepsTheVersion(t *testing.T) {
 	})
 }
 
-func TestARangeStopsBeforeAVersionThatIsHeldAndNotKept(t *testing.T) {
-	withWaitingVersion(t, fsm.KeptLevel, func(a *aging) {
-		search := fsm.UsedVersion{Key: a.state().KeyRecord("k").ID, Version: 1, Searched: true} // as release 0.7 reports it
-		a.must(a.Node("n2").Control.Tell(a.t.Context(), fsm.RecordUse{Node: "n2", Versions: []fsm.UsedVersion{search}}))
-		if out := a.signOff(); len(out.Versions) != 0 || !out.Stopped || out.Skipped[0].Version != 1 {
-			a.t.Errorf("an administrator's range: %+v", out)
-		}
-		_, _, err := a.Node("n2").Keys.Order(a.t.Context(), a.Admin, vaulttest.Request(), "k", fsm.SignOff{Name: "k", Below: 2})
-		if err == nil || !strings.Contains(err.Error(), "sign off again, with --below 1") || a.first().Held == nil {
-			a.t.Fatalf("a range that reaches the leader unstopped: %v; the hold is %+v", err, a.first().Held)
-		}
-		_, err = a.Node("n1").Dependants.SignOff(a.t.Context(), a.Admin, vaulttest.Request(), fsm.SignOff{Name: "k", Version: 1}, false)
-		if err != nil || a.first().Held != nil {
-			a.t.Errorf("a sign-off by name: %v; the hold is %+v", err, a.first().Held)
-		}
-	})
-}
-
 func TestARangeSkipsAVersionThatIsHeldAndNotKept(t *testing.T) {
-	withWaitingVersion(t, fsm.HoldLevel, func(a *aging) {
+	withWaitingVersion(t, func(a *aging) {
 		late := fsm.UsedVersion{Key: a.state().KeyRecord("k").ID, Version: 1, Searched: true}
 		a.must(a.Node("n2").Control.Tell(a.t.Context(), fsm.RecordUse{Node: "n2", Versions: []fsm.UsedVersion{late}}))
-		if out := a.signOff(); len(out.Versions) != 0 || out.Stopped || len(out.Skipped) != 1 || a.first().Held == nil {
+		if out := a.signOff(); len(out.Versions) != 0 || len(out.Skipped) != 1 || a.first().Held == nil {
 			a.t.Errorf("the range: %+v; the hold is %+v", out, a.first().Held)
 		}
 	})

@@ -25,21 +25,7 @@ type Tried struct {
 
 // Change changes the state of a key, or of one of its versions.
 func (ks *Keys) Change(ctx context.Context, c policy.Principal, id fsm.RequestID, cmd fsm.ChangeKey) (fsm.Key, uint64, error) {
-	if cmd.Unneeded {
-		s, err := ks.plane.Current(ctx) // this node may not have applied a raise of the level yet
-		if err != nil {
-			return fsm.Key{}, 0, err
-		}
-		cmd = fitToLevel(s, cmd)
-	}
 	return ks.Order(ctx, c, id, cmd.Name, cmd)
-}
-
-// fitToLevel drops the statement that no data needs a version if the cluster's level cannot record it. That loses nothing, because such a
-// level refuses no destruction for the lack of the statement.
-func fitToLevel(s *fsm.State, cmd fsm.ChangeKey) fsm.ChangeKey {
-	cmd.Unneeded = cmd.Unneeded && s.FeatureLevel() >= fsm.HoldLevel
-	return cmd
 }
 
 // usesCanRefuse reports whether uses that the nodes have not reported yet could get a change refused. The console makes a dry run for each
@@ -62,7 +48,6 @@ func (ks *Keys) Check(ctx context.Context, c policy.Principal, cmd fsm.ChangeKey
 	if err != nil {
 		return Tried{}, err
 	}
-	cmd = fitToLevel(s, cmd)
 	out := Tried{Refused: policy.Authorize(s, c, fsm.ActionOf(cmd), s.Concerned(cmd)), Index: s.Applied()}
 	if out.Refused == nil && usesCanRefuse(s, cmd) {
 		// Ignore a node that fails to report its recent uses, as the real command does.

@@ -25,7 +25,8 @@ type servingStart struct {
 	raise atomic.Pointer[raiseEvent]
 }
 
-// raiseEvent is the position of the raise in the lifecycle log, and the latest date of a destruction that it has postponed.
+// raiseEvent is the position in the lifecycle log of the first raise after a waiting destruction was ordered, and the latest date of a
+// destruction that is postponed.
 type raiseEvent struct {
 	leaf        uint64
 	neededUntil fsm.Time
@@ -75,16 +76,24 @@ func (st *servingStart) search(ctx context.Context) error {
 			oldestOrder = v.ChangedAt
 		}
 	}
-	var raise fsm.Event
+	var raises []fsm.Event
 	var err error
 	if !oldestOrder.IsZero() {
-		raise, err = st.record.RaiseToServingLevel(ctx, s, oldestOrder)
+		raises, err = st.record.RaisesSince(ctx, s, oldestOrder)
 	}
-	// After a failure the time is zero, so that steps-stuck reports the destructions if the log stays unreadable.
-	if st.plane.Replica.NoteServingSince(raise.Time); err != nil {
+	var found raiseEvent
+	var servingSince fsm.Time
+	for _, raise := range raises {
+		// The oldest raise counts, because a node of the previous release, or one that is rolled back, takes its dates from an earlier one.
+		found.leaf = raise.Leaf
+		if raise.BeginsServing() {
+			servingSince = raise.Time
+		}
+	}
+	// If the raise was not found, the time is zero, so that steps-stuck reports the destructions if the log stays unreadable.
+	if st.plane.Replica.NoteServingSince(servingSince); err != nil {
 		return err
 	}
-	found := raiseEvent{leaf: raise.Leaf}
 	for _, v := range s.Schedule().PostponedDestructions() {
 		found.neededUntil = max(found.neededUntil, s.Schedule().DestructionDate(v))
 	}
@@ -150,9 +159,7 @@ func (v *Vault) RaiseFeatureLevel(ctx context.Context, c policy.Principal, id fs
 			raised.Postponed = append(raised.Postponed, fsm.Loss{Key: k.Name, Version: version.Version, Kind: fsm.DueDestroy, At: at})
 		}
 	}
-	if inForce >= fsm.StableMACLevel {
-		raised.addRotatedMACKeys(s, c)
-	}
+	raised.addRotatedMACKeys(s, c)
 	return raised, nil
 }
 

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
-	"github.com/conclave-vault/conclave/internal/vaulttext"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -38,11 +37,7 @@ func switchesOf(m *fsm.Mount) *fsm.Mount {
 	if m == nil {
 		return nil
 	}
-	options := m.EffectiveOptions()
-	if value := m.Option(vaulttext.StrictOption); value != "" {
-		options = append(options, fsm.Label{Name: vaulttext.StrictOption, Value: value})
-	}
-	return &fsm.Mount{Folder: m.Folder, Path: m.Path, Disabled: m.Disabled, NoUpsert: m.NoUpsert, Options: options}
+	return &fsm.Mount{Folder: m.Folder, Path: m.Path, Disabled: m.Disabled, NoUpsert: m.NoUpsert, Options: m.EffectiveOptions()}
 }
 
 // Mounts returns a page of the mounts whose paths begin with prefix. It includes a mount only if the caller has rights in its folder. The

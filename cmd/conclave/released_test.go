@@ -187,7 +187,7 @@ func backupRestores(s *shell, release releases.Release) {
 			"--complete --give-up n1 --fingerprint %s", name, strings.Join(fingerprint, "-")))
 	}
 	stdout, stderr, code = s.try("restore cluster.backup --config n1.yaml --answer alice.answer --answer bob.answer", nil)
-	if namesRaise := strings.Contains(stdout+stderr, "conclave level raise 6"); code != 0 || namesRaise != (release.Level < fsm.ServingLevel) {
+	if namesRaise := strings.Contains(stdout+stderr, "conclave level raise 7"); code != 0 || namesRaise != (release.Level < fsm.ServingLevel) {
 		s.t.Fatalf("restoring: exit code %d\n%s%s", code, stdout, stderr)
 	}
 	s.serve(release)
@@ -251,7 +251,7 @@ func (s *shell) serve(release releases.Release) {
 }
 
 func (s *shell) wantRefusalsUntilRaised() {
-	const raise = "conclave level raise 6"
+	const raise = "conclave level raise 7"
 	for _, line := range []string{"decrypt data made/data.datakey", "key destroy compromised", "node can-restart n1"} {
 		if _, stderr, code := s.try(line, nil); code != kind.ExitUnavailable || !strings.Contains(stderr, raise) {
 			s.t.Errorf("conclave %s: exit code %d before the raise\n%s", line, code, stderr)
@@ -266,5 +266,5 @@ func (s *shell) wantRefusalsUntilRaised() {
 		s.t.Errorf("doctor does not name the raise:\n%s", stdout)
 	}
 	s.run("backup save before-raise.backup")
-	s.prints("level raise 6 --field feature_level", "6")
+	s.prints("level raise 7 --field feature_level", "7")
 }

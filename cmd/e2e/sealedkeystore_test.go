@@ -172,7 +172,7 @@ func TestThePageOnSealedKeystores(t *testing.T) {
 	c.back(t)
 	c.admin.refuses(t, 2, "needs feature level 2", seal...)
 	c.showsProtection(t, "PIN only")
-	c.admin.ok(t, "level", "raise", "6")
+	c.admin.ok(t, "level", "raise")
 	c.admin.ok(t, seal...)
 	c.admin.ok(t, page.Args("status")...)
 	c.showsProtection(t, "sealed keystore")

@@ -12,7 +12,7 @@ import (
 const DerivedLabel = "transit-derived"
 
 // StrictOption is the name of a mount option that asks for the refusal of an encryption_context that would bind nothing. Every mount now
-// refuses that, but Terraform files set the option, and agents of 1.0.0-rc.1 need it. The state machine stores it like any unknown option.
+// refuses that, but Terraform files set the option. The state machine stores it like any unknown option.
 const StrictOption = "strict_encryption_context"
 
 // Vault's minimum versions are stored as states of versions. These texts tell them from other changes, for every program that sets them.

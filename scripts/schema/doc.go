@@ -2,6 +2,6 @@
 // them, and the files that an older release must read after a rollback. vault/DESIGN.md states the rule. It has no code of its own.
 //
 // Each list in testdata has what one release added. A line about a file stays for good, because every release's files must open.
-// Nodes mix only with 0.7 and later at feature level 6. So a line about a message may be deleted, from whichever list has it, if
-// those releases neither send nor need it at that level.
+// Nodes mix only with 1.0.0-rc.2 at feature level 7. So a line about a message may be deleted, from whichever list has it, if that
+// release does not need it at that level.
 package schema

@@ -87,7 +87,7 @@ part chaos "kills, cuts and pauses, and every signature judged" seeded=yes
 part_chaos() { gotest -count=1 ./cmd/e2e/chaos; }
 
 part upgrade "a cluster of the last release is upgraded node by node under load, and rolled back"
-part_upgrade() { gotest -count=1 -skip 'TestStoppedUpgrade|TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }
+part_upgrade() { gotest -count=1 -run 'TestRollingUpgrade|TestDevRaisesItsCluster' -skip 'TestRollingUpgrade/.*/softhsm' ./cmd/e2e/upgrade; }
 
 part planted "the fault campaigns catch five programs that lack a rule"
 part_planted() { ./scripts/planted.sh campaign; }
@@ -242,11 +242,11 @@ part_upgrade-softhsm() { gotest -count=1 -run 'TestRollingUpgrade/.*/softhsm' ./
 part campaign "three minutes of every kind of fault, and more in containers" seeded=yes
 part_campaign() { ./scripts/chaos.sh; }
 
-part older "replay, and a rolling or a stopped upgrade, from each release before the last one"
+part older "replay against each release before the last one, and a stopped upgrade from every release"
 part_older() {
   export CONCLAVE_RELEASES=older
   part_replay
-  limit=$long_limit gotest -count=1 ./cmd/e2e/upgrade # every release adds a build and two upgrades
+  limit=$long_limit gotest -count=1 -skip TestRollingUpgrade ./cmd/e2e/upgrade # every release adds a build and two upgrades
 }
 
 part guards "the compatibility checks catch four planted breaks"

@@ -60,7 +60,7 @@ func TestEachWording(t *testing.T) {
 		"backup-failed":              {func(s reply) { s.Nodes[0].Backup.Error = "refused" }, "n1 failed: refused"},
 		"backup-old":                 {func(s reply) { s.Nodes[0].Backup.At = in(-2*day - time.Second) }, "newer backup"},
 
-		"level-too-low": {func(s reply) { s.FeatureLevel = 3 }, "conclave level raise 6"},
+		"level-too-low": {func(s reply) { s.FeatureLevel = 3 }, "conclave level raise 7"},
 		"level-raisable": {func(s reply) {
 			s.FeatureLevel = 6
 			for _, n := range s.Nodes {

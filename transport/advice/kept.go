@@ -97,12 +97,6 @@ func Untrimmed(k *vaultpb.Key, below uint32) (all []string) {
 	return all
 }
 
-// StoppedAt reports whether a sign-off has left out all later versions too.
-func StoppedAt(reply *vaultpb.SignOffReply, s *vaultpb.SkippedVersion) bool {
-	skipped := reply.GetSkipped()
-	return reply.GetStopped() && s == skipped[len(skipped)-1]
-}
-
 // AfterSkip returns the next step for a version that a sign-off has left out.
 func AfterSkip(key string, s *vaultpb.SkippedVersion) string {
 	byName := signOffByName(key, s.GetVersion())
@@ -121,16 +115,11 @@ func cancelDestroy(key string, version uint32) string {
 
 // Skips names the versions that a sign-off has left out, with one clause for each cause.
 func Skips(reply *vaultpb.SignOffReply) []string {
-	skipped := reply.GetSkipped()
-	var clauses, stop []string
-	if last := len(skipped) - 1; last >= 0 && reply.GetStopped() {
-		stop = []string{fmt.Sprintf("stopped at version %d (%s)", skipped[last].GetVersion(), KeepCause(skipped[last].GetCause()))}
-		skipped = skipped[:last]
-	}
-	for _, g := range groupVersions(skipped, (*vaultpb.SkippedVersion).GetCause) {
+	var clauses []string
+	for _, g := range groupVersions(reply.GetSkipped(), (*vaultpb.SkippedVersion).GetCause) {
 		clauses = append(clauses, "skipped "+VersionRanges(g.versions)+" ("+KeepCause(g.shared)+")")
 	}
-	return append(clauses, stop...)
+	return clauses
 }
 
 // Destructions says when the versions of a sign-off will be destroyed, or would be after a dry run.

@@ -3,7 +3,6 @@ package advice
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
@@ -13,8 +12,6 @@ import (
 
 // protections says, for each feature level that a raise can reach, what a cluster below it lacks.
 var protections = map[uint32]string{
-	6: "a job can destroy a version that callers still need, one officer can get around the approvals for a destruction, and a " +
-		"revoked CA can issue again",
 	7: "key destroy can erase a version that callers use or ask for, unless its class has protect_in_use",
 }
 
@@ -65,14 +62,10 @@ func levelRaisable(s *vaultpb.StatusReply) []string {
 
 // upgradeRoutes explains how a cluster below fsm.ServingLevel gets to this release. scripts/package/preinst says the same.
 func upgradeRoutes(level uint32) string {
-	var steps []string // those releases raise one level at a time
-	for next := level + 1; next <= fsm.ServingLevel; next++ {
-		steps = append(steps, suggest.Command("conclave level raise %d", next))
-	}
 	return fmt.Sprintf("the cluster is at feature level %d, and this release serves no application below level %d. "+
-		"If all nodes run 0.7 or 1.0.0-rc.1, raise the level first, which causes no outage: %s. "+
-		"If any runs an older release, save a backup, stop all nodes with the custodians present, upgrade and unseal them, "+
-		"and then run: %s", level, fsm.ServingLevel, strings.Join(steps, " && "), raiseToServe())
+		"From 0.7 or later, there is no outage if you first bring every node to 1.0.0-rc.2, and raise the level to %[2]d there. "+
+		"Otherwise, save a backup, stop all nodes with the custodians present, upgrade and unseal them, and then run: %s",
+		level, fsm.ServingLevel, raiseToServe())
 }
 
 // Notices say what an administrator may do next. They are kept apart from Warnings, which monitoring takes for a sign of trouble.

@@ -18,16 +18,16 @@ func TestWhenARaiseIsPossible(t *testing.T) {
 		leaderless  string
 		want        uint32
 	}{
-		"all nodes are upgraded":     {level: 6, understands: []uint32{7, 7, 7}, want: 7},
-		"one level at a time":        {level: 6, understands: []uint32{8, 8, 8}, want: 7},
-		"from far below":             {level: 1, understands: []uint32{7, 7, 7}, want: 6},
-		"far below, with an old one": {level: 1, understands: []uint32{6, 5, 6}},
-		"one node is old":            {level: 6, understands: []uint32{7, 6, 7}},
-		"one node does not answer":   {level: 6, understands: []uint32{7, 7, 0}},
-		"already raised":             {level: 6, understands: []uint32{6, 6, 6}},
-		"no leader":                  {level: 6, understands: []uint32{7, 7, 7}, leaderless: "there is no leader"},
+		"all nodes are upgraded":     {level: 7, understands: []uint32{8, 8, 8}, want: 8},
+		"one level at a time":        {level: 7, understands: []uint32{9, 9, 9}, want: 8},
+		"from far below":             {level: 1, understands: []uint32{8, 8, 8}, want: 7},
+		"far below, with an old one": {level: 1, understands: []uint32{7, 6, 7}},
+		"one node is old":            {level: 7, understands: []uint32{8, 7, 8}},
+		"one node does not answer":   {level: 7, understands: []uint32{8, 8, 0}},
+		"already raised":             {level: 7, understands: []uint32{7, 7, 7}},
+		"no leader":                  {level: 7, understands: []uint32{8, 8, 8}, leaderless: "there is no leader"},
 		"the state is not known yet": {level: 0, understands: []uint32{6, 6, 6}},
-		"no nodes are known":         {level: 6},
+		"no nodes are known":         {level: 7},
 	} {
 		s := &vaultpb.StatusReply{FeatureLevel: c.level, Leaderless: c.leaderless}
 		for _, level := range c.understands {

@@ -14,7 +14,6 @@ import (
 // CanRestart returns nil if the cluster keeps its quorum without the node, the other nodes will unseal it again, and no node that
 // waits to be unsealed depends on it. Otherwise it returns an error of kind NotFound, Unavailable (quorum or level) or Sealed.
 // An unfit node may restart even if it stays sealed, unless it is the last that serves. See RestartCaveat.
-// The status must come from StatusWithProgress.
 func CanRestart(s *vaultpb.StatusReply, id string) error {
 	refuse := func(k kind.Kind, why string) error {
 		return kind.New(k, fmt.Sprintf("do not restart node %s now: %s", id, why), map[string]string{kind.MetaTry: "conclave status"})
@@ -144,4 +143,9 @@ func keepersOf(s *vaultpb.StatusReply, n *vaultpb.NodeStatus) []string {
 // SealModes lists the nodes' seal settings in the way of Releases.
 func SealModes(nodes []*vaultpb.NodeStatus) string {
 	return byValue(nodes, (*vaultpb.NodeStatus).GetSeal)
+}
+
+func behindWarning(n *vaultpb.NodeStatus) string {
+	return fmt.Sprintf("node %s is behind the leader, so the quorum cannot rely on it; stop no other voter, and if that lasts, "+
+		"read the server logs of this node and the leader", n.GetId())
 }

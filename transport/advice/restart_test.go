@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -229,31 +228,6 @@ func TestCanRestartWeighsFitness(t *testing.T) {
 		if caveat := advice.RestartCaveat(s, "2"); err == nil && (caveat != "") != c.caveat {
 			t.Errorf("%s: the caveat is %q", name, caveat)
 		}
-	}
-}
-
-// TestCanRestartComparesIndexes gives statuses as 1.0.0-rc.1 does, which marks no node as behind.
-func TestCanRestartComparesIndexes(t *testing.T) {
-	for name, c := range map[string]struct {
-		applies uint64 // entries that node 1 applies between two readings
-		refusal string
-	}{"busy": {applies: 100}, "stuck": {refusal: "behind the leader: 1"}} {
-		synctest.Test(t, func(t *testing.T) {
-			readings := uint64(0)
-			s, err := advice.StatusWithProgress(t.Context(), func() (*vaultpb.StatusReply, error) {
-				readings++
-				s := healthyPods(3).status()
-				s.Nodes[0].Applied, s.Nodes[1].Applied, s.Nodes[2].Applied = 990+100*readings, 700+c.applies*readings, 1000+100*readings
-				s.Nodes[1].Sealed, s.Nodes[1].Standing = true, "sealed"
-				return s, nil
-			})
-			if err == nil {
-				err = advice.CanRestart(s, "0")
-			}
-			if (err == nil) != (c.refusal == "") || err != nil && !strings.HasSuffix(err.Error(), c.refusal) {
-				t.Errorf("%s: %v, want %q", name, err, c.refusal)
-			}
-		})
 	}
 }
 

@@ -42,7 +42,7 @@ func (s keysServer) keyReply(k fsm.Key, index uint64, err error) (*vaultpb.KeyRe
 	return &vaultpb.KeyReply{Key: s.keyWithUses(k), Index: index}, nil
 }
 
-// warnOfFunds gives programs the warning that the command line and the console work out from the key, as they must for older nodes.
+// warnOfFunds adds a warning if the key's schedule changes or ends an address that may hold funds.
 func warnOfFunds(reply *vaultpb.KeyReply, err error) (*vaultpb.KeyReply, error) {
 	if risk := advice.AddressRisk(reply.GetKey()); risk != "" {
 		reply.Warnings = append(reply.Warnings, risk)

@@ -26,7 +26,7 @@ func (s keysServer) SignOff(ctx context.Context, r *vaultpb.SignOffRequest) (*va
 			Versions:         each(out.Versions, func(v fsm.Version) uint32 { return uint32(v) }),
 			OtherCallers:     each(out.Others, func(who fsm.Actor) string { return string(who) }),
 			OtherCallerCount: uint32(out.OtherCount), CallersIncomplete: out.Incomplete,
-			Skipped: each(out.Skipped, skippedToPB), Stopped: out.Stopped,
+			Skipped: each(out.Skipped, skippedToPB),
 		}
 		addDestructions(reply, out)
 		return reply, nil

@@ -446,7 +446,7 @@ func (c *Client) ChangeNode(ctx context.Context, in *vaultpb.ChangeNodeRequest, 
 	return invoke[vaultpb.ChangeNodeReply](ctx, c, vaultpb.Cluster_ChangeNode_FullMethodName, in, opts)
 }
 
-// RaiseFeatureLevel raises the cluster to the next feature level, or from any lower level to 6, below which it serves no application.
+// RaiseFeatureLevel raises the cluster to the next feature level, or from any lower level to 7, below which it serves no application.
 // Every node must run a release that supports that level.
 func (c *Client) RaiseFeatureLevel(ctx context.Context, in *vaultpb.RaiseFeatureLevelRequest, opts ...grpc.CallOption) (*vaultpb.RaiseFeatureLevelReply, error) {
 	return invoke[vaultpb.RaiseFeatureLevelReply](ctx, c, vaultpb.Cluster_RaiseFeatureLevel_FullMethodName, in, opts)

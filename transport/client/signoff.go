@@ -18,9 +18,6 @@ type SignedOff struct {
 	CallersIncomplete bool
 	// Skipped has the versions of the range that were not signed off, because they may be needed. They are no error.
 	Skipped []SkippedVersion
-	// Stopped reports that no version after the skipped one was signed off either. That happens only if the skipped
-	// version's destruction is held, and the version is not kept.
-	Stopped bool
 	// DestroyAt says when each of Versions will be destroyed if nobody intervenes, as far as that is planned.
 	DestroyAt map[uint32]time.Time
 }
@@ -50,7 +47,7 @@ func (k Keys) SignOffVersion(ctx context.Context, name string, version uint32, r
 
 func signedOff(reply *vaultpb.SignOffReply, err error) (SignedOff, error) {
 	out := SignedOff{
-		Versions: reply.GetVersions(), OtherCallers: reply.GetOtherCallers(), Stopped: reply.GetStopped(),
+		Versions: reply.GetVersions(), OtherCallers: reply.GetOtherCallers(),
 		OtherCallerCount: int(reply.GetOtherCallerCount()), CallersIncomplete: reply.GetCallersIncomplete(),
 	}
 	for _, s := range reply.GetSkipped() {

@@ -30,7 +30,7 @@ func TestASignOffReportsSkippedVersionsAndDestructions(t *testing.T) {
 	valueOf(keys.WithdrawSignOff(ctx, "k", 1, ""))
 
 	got := valueOf(keys.SignOff(ctx, "k", 3, ""))
-	if !slices.Equal(got.Versions, []uint32{2}) || len(got.Skipped) != 1 || got.Stopped {
+	if !slices.Equal(got.Versions, []uint32{2}) || len(got.Skipped) != 1 {
 		t.Fatalf("by range: %+v", got)
 	}
 	if s := got.Skipped[0]; s.Version != 1 || s.Cause != "command" || s.At.Before(made.CreatedAt) {

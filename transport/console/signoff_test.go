@@ -130,8 +130,11 @@ func TestAWithdrawalSaysWhatBecomesOfADestruction(t *testing.T) {
 		{fsm.HoldLevel - 1, fsm.ChangeKey{}, "It will still be destroyed"},
 	} {
 		c := transporttest.Serve(t, vaulttest.StartAtLevel(t, test.level, "n1"))
-		storedKey(t, c)
-		must(c.Client(nil).SignOff(t.Context(), &vaultpb.SignOffRequest{Name: "k", Below: 2}))
+		c.CreateKey("k", "aes-256-gcm")
+		if _, _, err := c.Node("n1").Keys.Rotate(t.Context(), c.Admin, vaulttest.Request(), "k", time.Time{}, false); err != nil {
+			t.Fatal(err)
+		}
+		c.Propose(fsm.SignOff{Name: "k", Below: 2})
 		c.Propose(fsm.ChangeKey{Name: "k", Version: 1, Action: fsm.ActionDeactivate, Reason: "old"})
 		test.order.Name, test.order.Version, test.order.Action = "k", 1, fsm.ActionDestroy
 		c.Propose(test.order)
@@ -225,7 +228,7 @@ func TestAStoppedKeyAgreementCanBeReopened(t *testing.T) {
 	c := transporttest.Serve(t, vaulttest.StartAtLevel(t, fsm.KeptLevel-1, "n1"))
 	c.CreateKey("k", "ecdh-p256")
 	c.Propose(fsm.ChangeKey{Name: "k", Action: fsm.ActionDeactivate, Reason: "old"})
-	must(c.Client(nil).RaiseFeatureLevel(t.Context(), &vaultpb.RaiseFeatureLevelRequest{Level: fsm.KeptLevel}))
+	must(c.Client(nil).RaiseFeatureLevel(t.Context(), &vaultpb.RaiseFeatureLevelRequest{Level: fsm.ServingLevel}))
 	v := loggedIn(t, c, c.AdminCertificate).get("key?name=k").says("ended key agreement").follow("Reopen version 1…")
 	v.submit("reason", "the archive needs it").says("Reopened version 1 of k.", "!ended key agreement")
 }
@@ -236,7 +239,7 @@ func TestAKeyCanBeSuspendedBeforeTheRaise(t *testing.T) {
 	c.CreateKey("old", "aes-256-gcm")
 	c.Propose(fsm.ChangeKey{Name: "old", Action: fsm.ActionDeactivate, Reason: "old"})
 	v := loggedIn(t, c, c.AdminCertificate)
-	v.get("").says("serves no application", "conclave level raise 6", "!The cluster is serving")
+	v.get("").says("serves no application", "conclave level raise 7", "!The cluster is serving")
 	v.get("key?name=old").says("decrypts only", "!has not answered")
 	v.get("key?name=k").follow("Suspend…").submit("reason", "stolen").says("Suspended")
 }

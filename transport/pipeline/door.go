@@ -133,7 +133,7 @@ func (d *door) answer(ctx context.Context, r request, do func(context.Context) e
 	}()
 	err = d.attend(c, &r, do)
 	d.observeMisuse(c, &r, err)
-	return d.adviseServingLevel(d.explain(d.blameDamage(r.subject, err)))
+	return d.explain(d.blameDamage(r.subject, err))
 }
 
 // blameDamage replaces the answer that a key does not exist, or is not the caller's, if this node's record of the key is damaged.

@@ -15,7 +15,7 @@ import (
 const jwksRoute = "GET /api/v1/keys/{name=**}:jwks"
 
 // addJWKS serves the key set of a signing key. The route has no RPC of its own: the set is assembled from the calls that read the
-// key and its public keys. It therefore has their rights, limits and consistency, and an agent can serve it from older nodes.
+// key and its public keys. It therefore has their rights, limits and consistency.
 // scripts/openapi describes the route.
 func addJWKS(gateway *runtime.ServeMux, conn grpc.ClientConnInterface) {
 	serve := func(w http.ResponseWriter, r *http.Request, inPath map[string]string) {

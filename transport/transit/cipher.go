@@ -160,7 +160,7 @@ func (r *request) upsert(ctx context.Context, req *vaultpb.EncryptRequest, notFo
 		fresh.Labels = []*vaultpb.Label{{Name: vaulttext.DerivedLabel, Value: "true"}}
 	}
 	created, refused := r.keys.CreateKey(ctx, fresh)
-	r.warnOfClass(created.GetKey())
+	r.warnings = append(r.warnings, created.GetWarnings()...)
 	if is(refused, kind.AlreadyExists) { // somebody was faster
 		refused = asAsked(ctx, r)
 	}

@@ -57,23 +57,13 @@ func (r *request) rotationAsked() time.Duration {
 	return every
 }
 
-// warnOfRotation says so if the key's class rotates it sooner than the request asked for, or if its schedule endangers funds.
+// warnOfRotation says so if the key's class rotates it sooner than the request asked for.
 func (r *request) warnOfRotation(k *vaultpb.Key) {
-	if risk := advice.AddressRisk(k); risk != "" {
-		r.warn("%s", risk)
-	}
 	if is := rotationPeriod(k); k.GetNextRotationAt() != nil && r.has("auto_rotate_period") && is != r.rotationAsked() {
 		r.warn("auto_rotate_period is %d seconds, and not what you asked for: in class %s this key rotates next on %s. "+
 			"To change that, give the key another class: class=NAME when you create it, the option class of its mount, or conclave key "+
 			"set-class. In Terraform, you can also omit auto_rotate_period",
 			is/time.Second, k.GetClass(), k.GetNextRotationAt().AsTime().Format(time.DateOnly))
-	}
-}
-
-// warnOfClass says so if the class of a new key, which may be nil, destroys its versions.
-func (r *request) warnOfClass(k *vaultpb.Key) {
-	if warning := advice.DestroyedByClass(k); warning != "" {
-		r.warn("%s", warning)
 	}
 }
 
@@ -169,6 +159,7 @@ func (r catalog) configure(ctx context.Context) (any, error) {
 	}
 	if err == nil && update != nil {
 		reply, refused := r.keys.UpdateKey(ctx, update)
+		r.warnings = append(r.warnings, reply.GetWarnings()...)
 		k, err = r.recorded(ctx, reply, refused)
 	}
 	if err == nil { // last, because it cannot be taken back

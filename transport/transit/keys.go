@@ -356,7 +356,7 @@ func (r catalog) createKey(ctx context.Context) (any, error) {
 			r.warn("key %s is exportable, because its mount has the option exportable", r.name)
 		}
 		r.warnOfRotation(reply.GetKey())
-		r.warnOfClass(reply.GetKey())
+		r.warnings = append(r.warnings, reply.GetWarnings()...)
 		return r.describe(ctx, reply.GetKey(), err)
 	}
 	k, errGet := r.getKey(ctx)

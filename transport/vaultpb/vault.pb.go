@@ -4171,12 +4171,10 @@ type SignOffReply struct {
 	CallersIncomplete bool                   `protobuf:"varint,6,opt,name=callers_incomplete,json=callersIncomplete,proto3" json:"callers_incomplete,omitempty"` // the record has gaps, so there may be more
 	Needs             []*Approval            `protobuf:"bytes,7,rep,name=needs,proto3" json:"needs,omitempty"`                                                   // of a dry run
 	Skipped           []*SkippedVersion      `protobuf:"bytes,8,rep,name=skipped,proto3" json:"skipped,omitempty"`                                               // versions of the range that the statement does not cover, because they may be needed
-	// The statement covers no version after the last one in skipped. That version is held and not kept.
-	Stopped       bool               `protobuf:"varint,9,opt,name=stopped,proto3" json:"stopped,omitempty"`
-	Destructions  []*AutoDestruction `protobuf:"bytes,10,rep,name=destructions,proto3" json:"destructions,omitempty"` // of the covered versions whose fate is dated
-	Waiting       []*AutoDestruction `protobuf:"bytes,11,rep,name=waiting,proto3" json:"waiting,omitempty"`           // of the covered versions that get such a date once something else has happened
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Destructions      []*AutoDestruction     `protobuf:"bytes,10,rep,name=destructions,proto3" json:"destructions,omitempty"`                                    // of the covered versions whose fate is dated
+	Waiting           []*AutoDestruction     `protobuf:"bytes,11,rep,name=waiting,proto3" json:"waiting,omitempty"`                                              // of the covered versions that get such a date once something else has happened
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *SignOffReply) Reset() {
@@ -4263,13 +4261,6 @@ func (x *SignOffReply) GetSkipped() []*SkippedVersion {
 		return x.Skipped
 	}
 	return nil
-}
-
-func (x *SignOffReply) GetStopped() bool {
-	if x != nil {
-		return x.Stopped
-	}
-	return false
 }
 
 func (x *SignOffReply) GetDestructions() []*AutoDestruction {
@@ -13958,11 +13949,11 @@ type RaiseFeatureLevelReply struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	FeatureLevel uint32                 `protobuf:"varint,1,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // current feature level
 	Index        uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// The destructions that were ordered below feature level 6. No caller could hold them there, so their waiting period starts again with
+	// The destructions that were ordered below feature level 7. No caller could hold them there, so their waiting period starts again with
 	// the raise. It has at most 10,000, of the keys that the caller may read.
 	Postponed []*PostponedDestruction `protobuf:"bytes,3,rep,name=postponed,proto3" json:"postponed,omitempty"`
 	// The HMAC keys of built-in classes that have rotated without a period of their own, so that one input may have several stored MACs.
-	// It is filled from feature level 7, and has at most 10,000, of the keys that the caller may read.
+	// It has at most 10,000, of the keys that the caller may read.
 	RotatedMacKeys     []string `protobuf:"bytes,4,rep,name=rotated_mac_keys,json=rotatedMacKeys,proto3" json:"rotated_mac_keys,omitempty"`
 	RotatedMacKeyCount uint32   `protobuf:"varint,5,opt,name=rotated_mac_key_count,json=rotatedMacKeyCount,proto3" json:"rotated_mac_key_count,omitempty"` // the number of such keys, including those that are not listed
 	unknownFields      protoimpl.UnknownFields
@@ -33835,7 +33826,7 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x05below\x18\x03 \x01(\rR\x05below\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x17\n" +
 	"\adry_run\x18\x05 \x01(\bR\x06dryRun\x12\x18\n" +
-	"\aversion\x18\x06 \x01(\rR\aversion\"\xfc\x03\n" +
+	"\aversion\x18\x06 \x01(\rR\aversion\"\xf1\x03\n" +
 	"\fSignOffReply\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.conclave.vault.v1.KeyR\x03key\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1a\n" +
@@ -33844,11 +33835,11 @@ const file_transport_vaultpb_vault_proto_rawDesc = "" +
 	"\x12other_caller_count\x18\x05 \x01(\rR\x10otherCallerCount\x12-\n" +
 	"\x12callers_incomplete\x18\x06 \x01(\bR\x11callersIncomplete\x121\n" +
 	"\x05needs\x18\a \x03(\v2\x1b.conclave.vault.v1.ApprovalR\x05needs\x12;\n" +
-	"\askipped\x18\b \x03(\v2!.conclave.vault.v1.SkippedVersionR\askipped\x12\x18\n" +
-	"\astopped\x18\t \x01(\bR\astopped\x12F\n" +
+	"\askipped\x18\b \x03(\v2!.conclave.vault.v1.SkippedVersionR\askipped\x12F\n" +
 	"\fdestructions\x18\n" +
 	" \x03(\v2\".conclave.vault.v1.AutoDestructionR\fdestructions\x12<\n" +
-	"\awaiting\x18\v \x03(\v2\".conclave.vault.v1.AutoDestructionR\awaiting\"l\n" +
+	"\awaiting\x18\v \x03(\v2\".conclave.vault.v1.AutoDestructionR\awaitingJ\x04\b\t\x10\n" +
+	"R\astopped\"l\n" +
 	"\x0eSkippedVersion\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12*\n" +

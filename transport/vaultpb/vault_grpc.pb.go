@@ -2994,7 +2994,7 @@ type ClusterClient interface {
 	Seal(ctx context.Context, in *SealRequest, opts ...grpc.CallOption) (*OrderReply, error)
 	// ChangeNode drains, undrains or removes a node.
 	ChangeNode(ctx context.Context, in *ChangeNodeRequest, opts ...grpc.CallOption) (*ChangeNodeReply, error)
-	// RaiseFeatureLevel raises the cluster to the next feature level, or from any lower level to 6, below which it serves no application.
+	// RaiseFeatureLevel raises the cluster to the next feature level, or from any lower level to 7, below which it serves no application.
 	// Every node must run a release that supports that level.
 	RaiseFeatureLevel(ctx context.Context, in *RaiseFeatureLevelRequest, opts ...grpc.CallOption) (*RaiseFeatureLevelReply, error)
 	// SaveBackup streams an encrypted backup of the state and the lifecycle log. Decrypting it takes a threshold of custodians. Any node can
@@ -3313,7 +3313,7 @@ type ClusterServer interface {
 	Seal(context.Context, *SealRequest) (*OrderReply, error)
 	// ChangeNode drains, undrains or removes a node.
 	ChangeNode(context.Context, *ChangeNodeRequest) (*ChangeNodeReply, error)
-	// RaiseFeatureLevel raises the cluster to the next feature level, or from any lower level to 6, below which it serves no application.
+	// RaiseFeatureLevel raises the cluster to the next feature level, or from any lower level to 7, below which it serves no application.
 	// Every node must run a release that supports that level.
 	RaiseFeatureLevel(context.Context, *RaiseFeatureLevelRequest) (*RaiseFeatureLevelReply, error)
 	// SaveBackup streams an encrypted backup of the state and the lifecycle log. Decrypting it takes a threshold of custodians. Any node can

@@ -38,9 +38,6 @@ func (p *Plane) lead(ctx context.Context, from fsm.NodeID, asked proposal) (fsm.
 		if err := p.mayPropose(from, asked.Caller, e); err != nil {
 			return fsm.Result{}, err
 		}
-		if err := checkRangeEndsNoHold(p.State(), e); err != nil {
-			return fsm.Result{}, err
-		}
 	}
 	if order, retires := e.Command.(fsm.RetireVersions); retires {
 		p.CollectFolderUses(ctx, order.Folder)

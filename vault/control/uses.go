@@ -10,7 +10,7 @@ import (
 
 const (
 	kindReportUses       = "report-uses"
-	kindReportFolderUses = "report-folder-uses" // from fsm.RetirementLevel on
+	kindReportFolderUses = "report-folder-uses"
 )
 
 type reportUsesQuery struct {
@@ -61,7 +61,7 @@ func (p *Plane) OnCollectFolderUses(report func(ctx context.Context, folder fsm.
 // not answer: a later report still withdraws a sign-off, and each version's destruction waits for every node.
 func (p *Plane) CollectFolderUses(ctx context.Context, folder fsm.KeyName) {
 	s := p.State()
-	if s.FeatureLevel() < fsm.RetirementLevel || fsm.ValidKeyName(string(folder)) != nil {
+	if fsm.ValidKeyName(string(folder)) != nil {
 		return
 	}
 	AskAll(ctx, p, s, func(ctx context.Context, n fsm.Node) (err error) {
@@ -70,20 +70,4 @@ func (p *Plane) CollectFolderUses(ctx context.Context, folder fsm.KeyName) {
 		}
 		return err
 	})
-}
-
-// checkRangeEndsNoHold refuses a sign-off whose range would end the hold of a destruction. The node that was called has stopped the
-// range already, unless it runs release 0.7, or the reports that the leader has just collected caused the hold.
-func checkRangeEndsNoHold(s *fsm.State, e fsm.Entry) error {
-	signOff, is := e.Command.(fsm.SignOff)
-	k := s.KeyRecord(signOff.Name)
-	if !is || k == nil || signOff.Below > k.Primary || s.Remembers(e.Actor, e.RequestID) {
-		return nil
-	}
-	if first, found := s.Schedule().FirstHeldVersion(k, signOff.Below); found {
-		return &Refused{Code: fsm.CodeState, Message: fmt.Sprintf(
-			"the destruction of key %s version %d is held for an officer, so a range must stop before it: sign off again, with --below %[2]d",
-			k.Name, first.Version)}
-	}
-	return nil
 }

@@ -17,9 +17,6 @@ type SignedOff struct {
 	Needs    fsm.Needs     // what the sign-off would need; set only by a dry run
 
 	Skipped []fsm.Skipped
-	// Stopped means that the range was cut short before the last version in Skipped, because Apply would not have
-	// skipped that version by itself.
-	Stopped bool
 	// Fates has the fate of each of the key's versions after the sign-off, in the order of Key.Versions.
 	Fates []fsm.Fate
 
@@ -43,11 +40,6 @@ func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.Re
 	var out SignedOff
 	if k := s.KeyRecord(cmd.Name); k != nil && cmd.Version == 0 {
 		cmd.Grant = policy.SignOffGrant(s, c, k)
-		if first, stops := firstVersionToSkip(s, k, cmd.Below); stops {
-			cmd.Below = first.Version
-			out.Skipped = []fsm.Skipped{first}
-			out.Stopped = true
-		}
 	}
 	if dry {
 		s, out.Needs, err = ds.trySignOff(ctx, s, c, cmd)
@@ -70,15 +62,6 @@ func (ds *Dependants) SignOff(ctx context.Context, c policy.Principal, id fsm.Re
 		out.Index = s.Applied()
 	}
 	return out, nil
-}
-
-// firstVersionToSkip decides whether a sign-off of all versions below a number must stop early. If so, it returns the first version that
-// the sign-off must not cover.
-func firstVersionToSkip(s *fsm.State, k *fsm.Key, below fsm.Version) (first fsm.Skipped, stops bool) {
-	if below > k.Primary { // Apply refuses such a range, and shortening it would hide the caller's mistake
-		return fsm.Skipped{}, false
-	}
-	return s.Schedule().FirstHeldVersion(k, below)
 }
 
 // stateWithLatestUses makes the nodes report their latest uses of the key, and returns a state that includes them. It does so only in a
@@ -110,9 +93,7 @@ func (ds *Dependants) trySignOff(ctx context.Context, s *fsm.State, c policy.Pri
 // addVersions fills in which versions the sign-off covered, which it skipped, and when the covered versions will be destroyed. s must be
 // the state after the sign-off.
 func (out *SignedOff) addVersions(s *fsm.State, cmd fsm.SignOff, now fsm.Time) {
-	covered, skipped := s.Schedule().Covers(&out.Key, cmd)
-	out.Versions = covered
-	out.Skipped = append(skipped, out.Skipped...)
+	out.Versions, out.Skipped = s.Schedule().Covers(&out.Key, cmd)
 	out.Fates = s.Schedule().Fates(&out.Key, max(now, s.Time()))
 }
 

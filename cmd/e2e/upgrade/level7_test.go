@@ -6,10 +6,10 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
-// orderAtLevel6 has the new program order the destruction of a key that was just used, which level 6 accepts.
+// orderAtLevel6 has the release order the destruction of a key that was just used, which level 6 accepts.
 func (u *upgrade) orderAtLevel6() {
 	u.t.Helper()
-	u.new.ok(`
+	u.old.ok(`
 		key create pending --algorithm aes-256-gcm
 		encrypt pending --in message --out pending.enc
 		key deactivate pending --reason test --yes

@@ -31,7 +31,7 @@ func (c *cluster) wantServiceOnlyAfterTheRaise(admin shell, nodes ...*node) {
 	for _, n := range nodes {
 		admin.at(n).exits(kind.ExitUnavailable, raiseToServe, decrypt)
 	}
-	admin.ok("level raise 6")
+	admin.ok("level raise 7")
 	for _, n := range nodes {
 		if got := admin.at(n).ok(decrypt); got != "hello" {
 			c.t.Errorf("node %s decrypts to %q", n.ID, got)
@@ -47,7 +47,7 @@ func TestARaiseFromLevel3WithADeadMember(t *testing.T) {
 		c.start(n, c.new, "")
 	}
 	c.new.ok("unseal --batch --without n3 " + custodians)
-	c.new.exits(kind.ExitUnavailable, "conclave node remove "+dead.ID, "level raise 6 --timeout 10s")
+	c.new.exits(kind.ExitUnavailable, "conclave node remove "+dead.ID, "level raise 7 --timeout 10s")
 	if level := c.status().GetFeatureLevel(); level != 3 {
 		t.Fatalf("a refused raise has left the cluster at level %d", level)
 	}
@@ -75,7 +75,7 @@ func TestARaiseFromLevel3WithExpiredCertificates(t *testing.T) {
 	key := late.ok("client-cert request --name dora --field key_sha256")
 	late.ok("ceremony appoint --batch --request dora.csr --fingerprint " + key + " " + custodians)
 	dora := late.as("dora")
-	dora.exits(kind.ExitUnavailable, "conclave clock confirm", "level raise 6 --timeout 10s")
+	dora.exits(kind.ExitUnavailable, "conclave clock confirm", "level raise 7 --timeout 10s")
 	dora.ok("clock confirm")
 	c.wantServiceOnlyAfterTheRaise(dora, c.nodes...)
 }

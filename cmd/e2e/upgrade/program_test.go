@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -14,9 +13,7 @@ import (
 )
 
 // servingLevel is the lowest feature level at which this build serves applications, and mixes with the nodes of a release.
-const servingLevel = 6
-
-func mixes(r releases.Release) bool { return r.Level >= servingLevel }
+const servingLevel = 7
 
 func compared(t *testing.T) []releases.Release {
 	t.Helper()
@@ -25,19 +22,14 @@ func compared(t *testing.T) []releases.Release {
 	return all
 }
 
-// fromEach runs a test for the wanted ones of some releases, in parallel.
-func fromEach(t *testing.T, all []releases.Release, wanted func(releases.Release) bool, test func(*testing.T, releases.Release)) {
+// fromEach runs a test for each of some releases, in parallel.
+func fromEach(t *testing.T, all []releases.Release, test func(*testing.T, releases.Release)) {
 	t.Parallel()
-	if !slices.ContainsFunc(all, wanted) {
-		t.Fatalf("none of these releases fits the test: %v", all)
-	}
 	for _, release := range all {
-		if wanted(release) {
-			t.Run(release.Number, func(t *testing.T) {
-				t.Parallel()
-				test(t, release)
-			})
-		}
+		t.Run(release.Number, func(t *testing.T) {
+			t.Parallel()
+			test(t, release)
+		})
 	}
 }
 

@@ -10,26 +10,35 @@ import (
 	"github.com/conclave-vault/conclave/transport/kind"
 )
 
-const raiseToServe = "conclave level raise 6"
+const raiseToServe = "conclave level raise 7"
 
-// A release that lacks level 6 cannot mix with this build, so all its nodes stop first.
 func TestStoppedUpgrade(t *testing.T) {
-	fromEach(t, releases.Upgradable(), func(r releases.Release) bool { return !mixes(r) }, onEachToken(stoppedUpgrade))
+	fromEach(t, releases.Upgradable(), onEachToken(stoppedUpgrade))
 }
 
 func stoppedUpgrade(u *upgrade) {
-	if u.release.Level >= fsm.FinishedLevel {
+	switch u.release.Level {
+	case fsm.FinishedLevel:
 		u.overruleAWithdrawal()
+	case fsm.KeptLevel:
+		u.orderAtLevel6()
 	}
-	u.refusedUntilTheRaise(u.new, "node can-restart "+u.nodes[0].ID)
+	needsRaise := u.release.Level < servingLevel
+	if needsRaise {
+		u.refusedUntilTheRaise(u.new, "node can-restart "+u.nodes[0].ID)
+	}
 	u.stop(u.nodes...)
 
 	u.startAll(u.new)
-	for _, n := range u.nodes {
-		u.refusedUntilTheRaise(u.new.at(n), "sign kept/ecdsa-p256 --in message")
+	if needsRaise {
+		for _, n := range u.nodes {
+			u.refusedUntilTheRaise(u.new.at(n), "sign kept/ecdsa-p256 --in message")
+		}
+		u.stopOneAndFailToRaise()
+		u.stop(u.nodes[:len(u.nodes)-1]...)
+	} else {
+		u.stop(u.nodes...)
 	}
-	u.stopOneAndFailToRaise()
-	u.stop(u.nodes[:len(u.nodes)-1]...)
 
 	u.startAll(u.old)
 	u.intact()
@@ -38,20 +47,32 @@ func stoppedUpgrade(u *upgrade) {
 
 	u.startAll(u.new)
 	u.client = u.new
-	raised := u.new.exits(0, "", "level raise 6")
-	if u.release.Level >= fsm.FinishedLevel {
+	if needsRaise {
+		u.raiseUntilItServes()
+	}
+	u.load = startLoad(u.cluster)
+	u.check("the upgraded cluster serves", max(u.release.Level, servingLevel))
+	u.new.ok("backup verify released.backup")
+	u.startTheReleaseAgain()
+	u.finish()
+}
+
+// raiseUntilItServes raises the level, and checks what each level on the way has done to the stored keys.
+func (u *upgrade) raiseUntilItServes() {
+	raised := u.new.exits(0, "", "level raise 7")
+	switch u.release.Level {
+	case fsm.FinishedLevel:
 		held := u.new.ok("key show orders --field versions.0.destruction_held_for")
 		if held == "" || !strings.Contains(raised.Stderr, "orders version 1") {
 			u.t.Errorf("the raise must hold the destruction of orders, and name it. It is held for %q:\n%s", held, raised.Stderr)
 		}
+	case fsm.KeptLevel:
+		u.level7Holds()
 	}
-	u.level6Keeps()
+	if u.release.Level < fsm.KeptLevel {
+		u.level6Keeps()
+	}
 	u.destructionsWaitAgain()
-	u.load = startLoad(u.cluster)
-	u.check("the raised cluster serves", servingLevel)
-	u.new.ok("backup verify released.backup")
-	u.startTheReleaseAgain()
-	u.finish()
 }
 
 func (u *upgrade) refusedUntilTheRaise(cli shell, line string) {
@@ -75,7 +96,7 @@ func (u *upgrade) overruleAWithdrawal() {
 // stopOneAndFailToRaise stops the last node. The raise needs every member, and must change nothing without one.
 func (u *upgrade) stopOneAndFailToRaise() {
 	subject := "kept/ecdsa-p256"
-	if u.release.Level >= fsm.FinishedLevel { // the raise would withdraw this key's sign-off
+	if u.release.Level == fsm.FinishedLevel { // the raise would withdraw this key's sign-off
 		subject = "orders"
 	}
 	history := "log list -o json --field items --subject " + subject
@@ -86,7 +107,7 @@ func (u *upgrade) stopOneAndFailToRaise() {
 		_, err := cli.Output(u.t.Context(), cli.program, strings.Fields(history)...)
 		return err
 	})
-	cli.exits(kind.ExitUnavailable, last.ID+" does not answer", "level raise 6", "--timeout", "5s")
+	cli.exits(kind.ExitUnavailable, last.ID+" does not answer", "level raise 7", "--timeout", "5s")
 	if after, level := cli.ok(history), u.status().GetFeatureLevel(); after != before || level != u.release.Level {
 		u.t.Fatalf("after a refused raise, the cluster is at level %d, and the key has these events:\n%s", level, after)
 	}

@@ -20,7 +20,9 @@ type upgrade struct {
 	began time.Time
 }
 
-func TestRollingUpgrade(t *testing.T) { fromEach(t, compared(t), mixes, onEachToken(rollingUpgrade)) }
+func TestRollingUpgrade(t *testing.T) {
+	fromEach(t, []releases.Release{releases.Newest()}, onEachToken(rollingUpgrade))
+}
 
 // onEachToken has a release form and fill a cluster for the test, once for each kind of token.
 func onEachToken(test func(*upgrade)) func(*testing.T, releases.Release) {
@@ -47,9 +49,7 @@ func rollingUpgrade(u *upgrade) {
 
 	u.thereAndBack()
 	u.nodeByNode()
-	u.orderAtLevel6()
 	u.raise()
-	u.level7Holds()
 	u.startTheReleaseAgain()
 
 	u.finish()
@@ -255,7 +255,7 @@ func (u *upgrade) restore() {
 
 // TestDevRaisesItsCluster, which the release made.
 func TestDevRaisesItsCluster(t *testing.T) {
-	fromEach(t, compared(t), func(releases.Release) bool { return true }, devRaisesItsCluster)
+	fromEach(t, compared(t), devRaisesItsCluster)
 }
 
 func devRaisesItsCluster(t *testing.T, release releases.Release) {

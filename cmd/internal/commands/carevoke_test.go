@@ -2,7 +2,6 @@ package commands_test
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"testing"
 
@@ -29,27 +28,6 @@ func TestRevokingACANamesItsOtherCertificates(t *testing.T) {
 	c.Server("n1").Intercept(withoutAuthority)
 	unsupported := kind.ExitCode(kind.New(kind.Unsupported, "", nil))
 	run("ca revoke root --all-versions --certificate "+issuing, unsupported, "only this certificate is revoked")
-}
-
-func TestCACreateRefusesAClusterBelowLevel6(t *testing.T) {
-	c, run := atLevel(t, 5)
-	// An older node would serve any other call, so the command itself must refuse.
-	c.Server("n1").Intercept(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-		if info.FullMethod != vaultpb.Cluster_Status_FullMethodName {
-			t.Errorf("the command calls %s", info.FullMethod)
-		}
-		return handle(ctx, req)
-	})
-	chain := filepath.Join(t.TempDir(), "chain.pem")
-	if err := os.WriteFile(chain, c.CA(), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for _, line := range []string{
-		"ca create root --subject CN=Root", "ca create team --parent root", "ca create team --auto-renew",
-		"ca install team --publish-before 2d --chain " + chain,
-	} {
-		run(line, 2, "conclave level raise 6")
-	}
 }
 
 // withoutAuthority answers as if the certificate were not known as a CA's. It uses any because gRPC's signature does.

@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/vaulttest"
 )
 
-const raiseCommand = "conclave level raise 6"
+const raiseCommand = "conclave level raise 7"
 
 func TestALowLevelServesOnlyWhatLeadsToTheRaiseOrStopsAKey(t *testing.T) {
 	for level := uint32(1); level < fsm.ServingLevel; level++ {
@@ -45,37 +45,33 @@ func TestALowLevelServesOnlyWhatLeadsToTheRaiseOrStopsAKey(t *testing.T) {
 			}
 			run("status", 0, "warning: the cluster is at feature level")
 			run("node can-restart n1", kind.ExitUnavailable, "stop all nodes with the custodians present")
-			run("node can-restart n1", kind.ExitUnavailable, fmt.Sprint("no outage: conclave level raise ", level+1))
+			run("node can-restart n1", kind.ExitUnavailable, "bring every node to 1.0.0-rc.2, and raise the level to 7 there")
 			if level < fsm.FinishedLevel { // these levels have no sign-offs
 				run("key sign-off orders --withdraw --version 1", kind.ExitUsage, raiseCommand)
 				run("grant olga sign-off orders", kind.ExitUsage, raiseCommand)
 			}
 			gated := []string{
 				"encrypt orders --in " + message + " --out " + filepath.Join(dir, "ciphertext"), "key rotate orders",
-				"key create another --algorithm ed25519", "key destroy stolen", "key sign-off orders --below 2",
+				"key create another --algorithm ed25519", "key destroy stolen", "ca create root --subject CN=Root", "key sign-off orders --below 2",
 				"class create another",
 			}
 			for _, line := range gated {
 				run(line, kind.ExitUnavailable, raiseCommand)
 			}
 
-			run("level raise --field feature_level", 0, "6\n")
+			run("level raise --field feature_level", 0, "7\n")
 			raises := "log list --action cluster.level --csv"
 			if got := strings.Count(run(raises, 0, ""), "cluster.level"); got != int(fsm.ServingLevel-level) {
 				t.Errorf("the log has %d raises", got)
 			}
 			before := c.Node("n1").Control.State().Tree()
-			run("level raise 6 --field feature_level", 0, "6\n")
+			run("level raise 7 --field feature_level", 0, "7\n")
 			if c.Node("n1").Control.State().Tree() != before {
 				t.Error("a repeated raise has written to the log")
 			}
 			for _, line := range gated {
 				run(line, 0, "")
 			}
-			if out := run("status", 0, "key destroy can erase a version"); strings.Contains(out, raiseCommand) {
-				t.Errorf("after the raise to level 6: %s", out)
-			}
-			run("level raise --field feature_level", 0, "7\n")
 			if out := run("status", 0, ""); strings.Contains(out, "level raise") {
 				t.Errorf("at the newest level: %s", out)
 			}

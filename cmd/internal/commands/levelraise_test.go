@@ -126,7 +126,7 @@ func TestARaiseSaysIfItCannotNameTheVersions(t *testing.T) {
 }
 
 func TestTheRaiseNamesTheHMACKeysThatHaveRotated(t *testing.T) {
-	_, run := atLevel(t, fsm.StableMACLevel-1)
+	_, run := atLevel(t, fsm.FeatureLevel)
 	const copiedPeriod = "rotates HMAC keys every"
 	run("class create copied", 0, copiedPeriod)
 	for _, line := range []string{"chosen --rotate-every 90d", "ciphers --algorithm aes-256-gcm", "plain --from low"} {

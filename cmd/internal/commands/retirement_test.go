@@ -16,7 +16,7 @@ func TestTheRetirementOfAFolderNamesTheRaise(t *testing.T) {
 	c.CreateKey("pay/k", "aes-256-gcm")
 	const times = "--replaced-before 1h --destroy-from 30d"
 	for _, flags := range []string{times + " --yes", times + " --dry-run", "--withdraw"} {
-		run("bulk sign-off --prefix pay/ "+flags, kind.Unsupported.Exit(), "conclave level raise 7")
+		run("bulk sign-off --prefix pay/ "+flags, kind.ExitUnavailable, "conclave level raise 7")
 	}
 }
 

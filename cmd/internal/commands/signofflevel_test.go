@@ -44,7 +44,7 @@ func TestAStoppedKeyAgreementPointsToReopen(t *testing.T) {
 	c, run := atLevel(t, fsm.KeptLevel-1)
 	c.CreateKey("k", "ecdh-p256")
 	c.Propose(fsm.ChangeKey{Name: "k", Action: fsm.ActionDeactivate, Reason: "old"})
-	run("level raise 6", 0, "")
+	run("level raise", 0, "")
 	run("key show k", 0, "conclave key reopen k")
 	run("key reopen k --reason archive", 0, "")
 	if out := run("key show k", 0, ""); strings.Contains(out, "key reopen") {

@@ -17,7 +17,7 @@ func TestADestructionWaitsAgainFromTheRaise(t *testing.T) {
 	const day = 24 * time.Hour
 	inWorld(t, func(w *world) {
 		c := w.withDays()
-		w.level = fsm.ServingLevel - 1
+		w.level = fsm.ServingLevel - 2
 		withDays := w.alter
 		w.alter = func(p *process, cfg *vault.Config) { // every event is in an archive at once
 			withDays(p, cfg)
@@ -35,6 +35,11 @@ func TestADestructionWaitsAgainFromTheRaise(t *testing.T) {
 				t.Errorf("%s: %s", when, stuck)
 			}
 		}
+		c.pass(day)
+		// The previous release counts the wait from this raise, and needs its event after a rollback.
+		_, err := w.leader().vault.RaiseFeatureLevel(w.ctx(), w.admin, c.request(), fsm.ServingLevel-1)
+		w.must(err)
+		afterEarlierRaise := size(w.leader())
 		c.pass(20 * day)
 		wantWaiting("before the raise")
 		w.awaitAlert(w.leader(), alert.LevelTooLow)
@@ -49,8 +54,8 @@ func TestADestructionWaitsAgainFromTheRaise(t *testing.T) {
 
 		c.pass(9 * day)
 		wantWaiting("a day early")
-		if floor := w.leader().replica.State().Cluster().Floor.Leaf; floor == 0 || floor >= afterRaise {
-			t.Errorf("the log begins at leaf %d, and the raise is before leaf %d", floor, afterRaise)
+		if floor := w.leader().replica.State().Cluster().Floor.Leaf; floor == 0 || floor >= afterEarlierRaise {
+			t.Errorf("the log begins at leaf %d, and the earlier raise is before leaf %d", floor, afterEarlierRaise)
 		}
 		for _, id := range w.ids() {
 			w.stop(id)

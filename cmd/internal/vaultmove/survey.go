@@ -86,14 +86,6 @@ func endsRun(err error) bool {
 
 // prepare reads what the plans of all keys depend on.
 func (m *Move) prepare(ctx context.Context, o Options) error {
-	status, err := m.cluster.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
-	if err != nil {
-		return err
-	}
-	if level := status.GetFeatureLevel(); level < fsm.MoveLevel { // an older node would ignore the source, and activate unproved versions
-		return kind.New(kind.Unsupported, fmt.Sprintf("a move needs feature level %d, and the cluster is at level %d", fsm.MoveLevel, level),
-			map[string]string{kind.MetaTry: "conclave help upgrade"})
-	}
 	class, err := m.cluster.GetClass(ctx, &vaultpb.GetClassRequest{Name: cmp.Or(o.Template.GetClass(), string(fsm.ClassStandard))})
 	if err != nil {
 		return err

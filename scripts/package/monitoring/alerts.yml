@@ -374,7 +374,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "level-too-low: it serves no application, and runs no schedule, until the level is raised."
-          description: "Run conclave level raise 6."
+          description: "Run conclave level raise 7."
 
       - alert: ConclaveModuleHung
         expr: conclave_alert{name="module-hung"} == 1

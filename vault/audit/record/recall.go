@@ -27,22 +27,17 @@ func (k *Keeper) Covers(s *fsm.State, since fsm.Time) (bool, error) {
 	return err == nil && oldest.Time.Before(since), err
 }
 
-// RaiseToServingLevel returns the event of the raise to fsm.ServingLevel, or the zero Event if the nodes have none from a time on. It
-// checks no rights. It does not use the index of subjects, which needs the whole log, so only damage after that time can make it fail.
-func (k *Keeper) RaiseToServingLevel(ctx context.Context, s *fsm.State, since fsm.Time) (fsm.Event, error) {
+// RaisesSince returns the raises of the feature level that the nodes have from a time on, newest first. It checks no rights. It does not
+// use the index of subjects, which needs the whole log, so only damage after that time can make it fail.
+func (k *Keeper) RaisesSince(ctx context.Context, s *fsm.State, since fsm.Time) (raises []fsm.Event, err error) {
 	q := EventQuery{Actions: []string{string(fsm.ActionOf(fsm.RaiseFeatureLevel{}))}, Since: since.Time()}
 	for end := s.Tree().Size; ; {
 		page, err := k.backwards(ctx, s, q, end, watchBatch)
-		for _, e := range page.Events {
-			if e.BeginsServing() {
-				return e, nil
-			}
-		}
-		if err != nil || page.Next == "" {
-			return fsm.Event{}, err
+		if raises = append(raises, page.Events...); err != nil || page.Next == "" {
+			return raises, err
 		}
 		if end, err = strconv.ParseUint(page.Next, 10, 64); err != nil {
-			return fsm.Event{}, err
+			return raises, err
 		}
 	}
 }

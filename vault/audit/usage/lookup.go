@@ -61,7 +61,6 @@ type Found struct {
 
 	Origin    OriginID // repeats Lookup.Origin
 	Inherited []Origin // the other summaries that the node has, which this answer does not include
-	HandsOver bool     // the node answers a PartQuery; nodes of 0.7 and 1.0.0-rc.1 send none without it
 }
 
 // Lookup answers from the summary, which includes every use that was recorded before the call, or else has a gap.
@@ -79,7 +78,6 @@ func (l *Log) Lookup(ctx context.Context, q Lookup) (found Found, err error) {
 		err = nil
 	}
 	found.Inherited = l.Inherited()
-	found.HandsOver = true
 	return found, err
 }
 

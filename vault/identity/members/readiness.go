@@ -59,8 +59,7 @@ func (k *Keeper) missingRestartKey(ctx context.Context) string {
 		if n.ID == self.ID || n.Standing != fsm.StandingServing.String() && n.Standing != noLease {
 			continue
 		}
-		// Release 0.3 does not report its seal mode, but another node shows that it has a key.
-		offers := n.Seal == seal.Peers && n.RestartTrouble == "" || len(n.RestartKeepers) > 0
+		offers := n.Seal == seal.Peers && n.RestartTrouble == ""
 		if offers && !slices.Contains(held, n.ID) {
 			return fmt.Sprintf("this node does not hold the restart key of node %s", n.ID)
 		}

@@ -203,9 +203,6 @@ func caCreate(e *cli.Env) *cobra.Command {
 	var subject func() error
 	c := ofIssuer(e, "create NAME", "Create a CA's key and certificate", func(cmd *cobra.Command, c *client.Client, args []string) error {
 		n.key.Name, n.certificate.Key, n.given = args[0], args[0], cmd.Flags().Changed
-		if err := checkLevel(cmd.Context(), c); err != nil {
-			return err
-		}
 		if n.orderLife = n.certificate.GetLife(); n.onlyOrders() {
 			return n.order(cmd.Context(), e, c, e.Flags.RequestID)
 		}
@@ -455,11 +452,6 @@ func caInstall(e *cli.Env) *cobra.Command {
 		if err := checkPublishFirst(set.GetPublishBefore()); err != nil {
 			return err
 		}
-		if set.GetPublishBefore() != nil {
-			if err := checkLevel(cmd.Context(), c); err != nil {
-				return err
-			}
-		}
 		earlier, err := readEarlierCRL(cmd.Context(), e, c, args[0], chain, crlFile)
 		if err != nil {
 			return err
@@ -501,9 +493,6 @@ func caSignAuthority(e *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := checkKeyIdentifier(reply, req.GetKeyIdentifier()); err != nil {
-			return err
-		}
 		return handOut(e, reply, out, reply.GetCertificate()+reply.GetChain())
 	})
 	subject = authorityFlags(c, req)
@@ -513,22 +502,6 @@ func caSignAuthority(e *cli.Env) *cobra.Command {
 	c.Flags().StringVar(&out, "out", cli.StandardStream, "output `file` for the certificate and its chain")
 	cli.Required(c, "csr")
 	return c
-}
-
-// checkKeyIdentifier withholds the certificate of an older node, which ignores --key-identifier.
-func checkKeyIdentifier(reply *vaultpb.IssuedReply, chosen string) error {
-	block, _ := pem.Decode([]byte(reply.GetCertificate()))
-	if chosen == "" || block == nil {
-		return nil
-	}
-	signed, err := x509.ParseCertificate(block.Bytes)
-	if err != nil || strings.EqualFold(fmt.Sprintf("%x", signed.SubjectKeyId), strings.ReplaceAll(chosen, ":", "")) {
-		return err
-	}
-	issued := reply.GetIssued()
-	return kind.New(kind.Unsupported, fmt.Sprintf("the node ignored --key-identifier, and signed certificate %s with the identifier %X; "+
-		"do not use that certificate", issued.GetSerial(), signed.SubjectKeyId),
-		map[string]string{kind.MetaTry: "upgrade every node (conclave help upgrade), then repeat this command"})
 }
 
 func caPublish(e *cli.Env) *cobra.Command {

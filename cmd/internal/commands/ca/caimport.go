@@ -177,9 +177,6 @@ func (ca *existingCA) bring(ctx context.Context, e *cli.Env, c *client.Client) e
 	if _, err := c.CheckIssuer(ctx, plan); err != nil {
 		return err
 	}
-	if err := ca.krl.CheckLevel(ctx, c); err != nil {
-		return err
-	}
 	if err := ca.importKey(ctx, e, c); err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
-	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/krl"
 	"github.com/conclave-vault/conclave/internal/suggest"
 	"github.com/conclave-vault/conclave/transport/client"
@@ -55,14 +54,6 @@ func (l EarlierKRL) checkSpares(ca crypto.PublicKey) error {
 	return err
 }
 
-// CheckLevel refuses a cluster that cannot store the list.
-func (l EarlierKRL) CheckLevel(ctx context.Context, c *client.Client) error {
-	if len(l.entries) == 0 {
-		return nil
-	}
-	return requireLevel(ctx, c, fsm.UnrecordedLevel)
-}
-
 // RevokeAgain adds the entries to the KRL of a CA. A repeat adds nothing. reason may be empty.
 func (l EarlierKRL) RevokeAgain(ctx context.Context, e *cli.Env, c *client.Client, name, reason string) error {
 	if len(l.entries) == 0 {
@@ -82,9 +73,6 @@ func revokeByKRL(ctx context.Context, e *cli.Env, c *client.Client, args []strin
 	}
 	l, err := ReadEarlierKRL(e, path)
 	if err != nil {
-		return err
-	}
-	if err := l.CheckLevel(ctx, c); err != nil {
 		return err
 	}
 	what := fmt.Sprintf("The entries of %s (%d) will be on the KRL of %s permanently.", path, len(l.entries), args[0])

@@ -139,23 +139,6 @@ func checkPublishFirst(wait *durationpb.Duration) error {
 	return nil
 }
 
-// checkLevel refuses a cluster that may have a node which ignores inherit and publish_before. It would sign a CA without the limits of its
-// present certificate, or switch to a new version at once, and it does not refuse calls by itself.
-func checkLevel(ctx context.Context, c *client.Client) error {
-	return requireLevel(ctx, c, fsm.ServingLevel)
-}
-
-func requireLevel(ctx context.Context, c *client.Client, level uint32) error {
-	status, err := c.Status(ctx, &vaultpb.StatusRequest{SkipDigests: true})
-	if err != nil || status.GetFeatureLevel() >= level {
-		return err
-	}
-	why := fmt.Sprintf("the cluster is at feature level %d, and this command needs level %d; nothing was changed",
-		status.GetFeatureLevel(), level)
-	try := "upgrade every node (conclave help upgrade), then run: " + suggest.Command("conclave level raise %d", level)
-	return kind.New(kind.Unsupported, why, map[string]string{kind.MetaTry: try})
-}
-
 // sayInstalled follows a change of a CA with what its operator must know now, while they are there.
 func sayInstalled(e *cli.Env, set *vaultpb.SetIssuerRequest, i *vaultpb.Issuer) {
 	if i == nil || set.GetChain() == "" {

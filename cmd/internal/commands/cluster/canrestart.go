@@ -22,9 +22,7 @@ conclave help upgrade.
 Exit codes: 0 yes, 3 there is no such node, 6 the quorum would be lost, no node answers, or the feature level is too low for this
 release, 7 a node would stay sealed.`,
 		RunE: e.WithClient(func(cmd *cobra.Command, c *client.Client, args []string) error {
-			reply, err := advice.StatusWithProgress(cmd.Context(), func() (*vaultpb.StatusReply, error) {
-				return c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true})
-			})
+			reply, err := c.Status(cmd.Context(), &vaultpb.StatusRequest{SkipDigests: true})
 			if err != nil {
 				return err
 			}

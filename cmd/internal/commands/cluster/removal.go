@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/conclave-vault/conclave/cmd/internal/cli"
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -72,12 +70,8 @@ func (r *removal) advice() string {
 
 // send requests the removal, after check.
 func (r *removal) send(ctx context.Context, c *client.Client) (*vaultpb.ChangeNodeReply, error) {
-	req := proto.CloneOf(r.req)
-	if r.mustBeSafe() { // a voter may have failed while the user was confirming, and with this action an older node checks too
-		req.Action = vaultpb.NodeAction_NODE_ACTION_REMOVE_IF_SAFE
-	}
-	reply, err := c.ChangeNode(ctx, req)
-	if req.GetStolen() && r.away != "" && kind.Of(err) == kind.BarrierPending { // the node advises only on other removals
+	reply, err := c.ChangeNode(ctx, r.req)
+	if r.req.GetStolen() && r.away != "" && kind.Of(err) == kind.BarrierPending { // the node advises only on other removals
 		metadata := map[string]string{}
 		maps.Copy(metadata, kind.Metadata(err))
 		metadata[kind.MetaTry] = r.advice()

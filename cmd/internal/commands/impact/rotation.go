@@ -19,9 +19,10 @@ func WarnOfSchedule(e *cli.Env, k *vaultpb.Key) {
 	}
 }
 
-// WarnOfNewKey is WarnOfSchedule for a key that was just created or imported. A pre-active key does not show its class's dates yet.
+// WarnOfNewKey is WarnOfSchedule for a key that was just created or imported, apart from the risk to an address that the node's reply
+// has. A pre-active key does not show its class's dates yet.
 func WarnOfNewKey(ctx context.Context, e *cli.Env, c *client.Client, k *vaultpb.Key) {
-	if advice.AddressRisk(k) != "" || !WarnOfAddresses(ctx, e, c, k.GetClass(), k) {
+	if advice.AddressRisk(k) == "" && !WarnOfAddresses(ctx, e, c, k.GetClass(), k) {
 		WarnOfSchedule(e, k)
 	}
 }

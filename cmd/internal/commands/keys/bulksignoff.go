@@ -135,13 +135,9 @@ func (j job) signOffKey(ctx context.Context, c *client.Client, k chosenKey, dry 
 		return slices.Contains(out.reply.GetVersions(), v.GetVersion())
 	})
 	if skipped := out.reply.GetSkipped(); len(skipped) > 0 {
-		first := skipped[0]
-		if out.reply.GetStopped() { // that version blocks all later ones
-			first = skipped[len(skipped)-1]
-		}
-		clauses = append(clauses, advice.AfterSkip(k.Name, first))
+		clauses = append(clauses, advice.AfterSkip(k.Name, skipped[0]))
 	}
-	if stopped != "" && !out.reply.GetStopped() {
+	if stopped != "" {
 		clauses = append(clauses, stopped)
 	}
 	out.detail = cmp.Or(strings.Join(clauses, "; "), "it has no version to sign off")

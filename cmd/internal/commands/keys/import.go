@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -130,7 +129,7 @@ func keyImport(e *cli.Env) *cobra.Command {
 				suggest.Command("conclave ca revoke %s --crl %s", name, krlFile))
 			return err
 		}
-		if k := reply.GetKey(); advice.MayHoldFunds(k) && !slices.Contains(reply.GetWarnings(), advice.AddressRisk(k)) {
+		if k := reply.GetKey(); advice.MayHoldFunds(k) {
 			impact.WarnOfNewKey(cmd.Context(), e, c, k)
 		}
 		if family := hsm.Algorithm(key.GetAlgorithm()).Family(); public == "" && (family == hsm.FamilyCipher || family == hsm.FamilyDecrypt) {
@@ -183,11 +182,7 @@ func readEarlierKRL(ctx context.Context, e *cli.Env, c *client.Client, req *vaul
 		}
 		return ca.EarlierKRL{}, nil
 	}
-	earlier, err := ca.ReadEarlierKRL(e, file)
-	if err != nil {
-		return earlier, err
-	}
-	return earlier, earlier.CheckLevel(ctx, c)
+	return ca.ReadEarlierKRL(e, file)
 }
 
 // encodedText has all that hex and base64 are made of. Fewer than one in a billion random secrets have nothing else.

@@ -67,10 +67,8 @@ func keyCreate(e *cli.Env) *cobra.Command {
 		reply, err := c.CreateKey(cmd.Context(), req)
 		if err == nil {
 			e.WarnOfBoundary(cmd.Context(), c, req.GetClass())
+			e.Warn(reply.GetWarnings())
 			impact.WarnOfNewKey(cmd.Context(), e, c, reply.GetKey())
-			if warning := advice.DestroyedByClass(reply.GetKey()); warning != "" {
-				e.Say("warning: %s", warning)
-			}
 		}
 		return e.Show(reply, err)
 	})

@@ -112,12 +112,8 @@ func warnOfObjections(e *cli.Env, req *vaultpb.SignOffRequest, before *vaultpb.K
 func showSignOff(e *cli.Env, req *vaultpb.SignOffRequest, reply *vaultpb.SignOffReply) error {
 	skipped := []any{} // any: as cli.Object holds lists
 	for _, s := range reply.GetSkipped() {
-		what := "is skipped"
-		if advice.StoppedAt(reply, s) {
-			what = "and all later ones are left out"
-		}
 		next := advice.AfterSkip(req.GetName(), s)
-		e.Say("warning: version %d %s, because %s (%s); %s", s.GetVersion(), what, advice.KeepCause(s.GetCause()),
+		e.Say("warning: version %d is skipped, because %s (%s); %s", s.GetVersion(), advice.KeepCause(s.GetCause()),
 			plain.Date(s.GetAt().AsTime()), next)
 		skipped = append(skipped, cli.Message(s.ProtoReflect()).With("next_step", next))
 	}

@@ -21,12 +21,14 @@ func TestThePackageIsNotUpgradedUnderARunningNodeOfALowLevel(t *testing.T) {
 		running            bool
 		refused, advised   bool
 	}{
-		"level 6":                 {installed: "1.0.0~rc.1", setting: "/data", level: 6, running: true},
-		"a quoted directory":      {installed: "0.7~dev", setting: `"/data" # here`, level: 5, running: true, refused: true, advised: true},
-		"level 5":                 {installed: "1.0.0~rc.1", setting: "/data\r", level: 5, running: true, refused: true, advised: true},
-		"level 5, stopped":        {installed: "1.0.0~rc.1", setting: "/data", level: 5, advised: true},
-		"no note, and release 2":  {installed: "0.2", setting: "/data", running: true, refused: true, advised: true},
-		"no note, and release rc": {installed: "1.0.0~rc.1", setting: "/data", running: true, advised: true},
+		"level 7":            {installed: "1.0.0~rc.2", setting: "/data", level: 7, running: true},
+		"level 10":           {installed: "2.0.0", setting: "/data", level: 10, running: true},
+		"a quoted directory": {installed: "0.7~dev", setting: `"/data" # here`, level: 5, running: true, refused: true, advised: true},
+		"level 6":            {installed: "1.0.0~rc.2", setting: "/data\r", level: 6, running: true, refused: true, advised: true},
+		"level 6, stopped":   {installed: "1.0.0~rc.2", setting: "/data", level: 6, advised: true},
+		"no note, and 0.2":   {installed: "0.2", setting: "/data", running: true, refused: true, advised: true},
+		"no note, and rc.1":  {installed: "1.0.0~rc.1", setting: "/data", running: true, refused: true, advised: true},
+		"no note, and rc.2":  {installed: "1.0.0~rc.2", setting: "/data", running: true, advised: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			root, systemctl := t.TempDir(), "#!/bin/sh\nexit 3\n"
@@ -48,7 +50,7 @@ func TestThePackageIsNotUpgradedUnderARunningNodeOfALowLevel(t *testing.T) {
 			preinst := exec.CommandContext(t.Context(), "sh", "../../../../scripts/package/preinst", "upgrade", c.installed)
 			preinst.Env = []string{"DPKG_ROOT=" + root, "PATH=" + root + ":" + os.Getenv("PATH")}
 			said, err := preinst.CombinedOutput()
-			if routes := strings.Count(string(said), "conclave level raise 6"); (err != nil) != c.refused || (routes == 2) != c.advised {
+			if routes := strings.Count(string(said), "conclave level raise 7"); (err != nil) != c.refused || (routes == 2) != c.advised {
 				t.Errorf("%v: %s", err, said)
 			}
 		})

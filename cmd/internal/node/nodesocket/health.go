@@ -56,7 +56,7 @@ const wordsHeader = "conclave-words"
 // logsHeader has HealthReport.Logs. It is binary, because it may quote a path.
 const logsHeader = "conclave-logs-bin"
 
-// hostHeader has HealthReport.Host. It is sent even if it is empty, so only release 0.4 and older omit it.
+// hostHeader has HealthReport.Host.
 const hostHeader = "conclave-host-bin"
 
 // levelHeader has HealthReport.Level.
@@ -259,13 +259,10 @@ func AskHealth(ctx context.Context, cfg config.Config, service string) (HealthRe
 	if f, ok := fsm.ParseFingerprint(strings.Join(said.Get(fingerprintHeader), "")); ok {
 		keyWords = ceremony.Words(f, " ")
 	}
-	host := "it runs an older release than this program, and needs a restart: conclave help upgrade"
-	if values := said.Get(hostHeader); len(values) > 0 {
-		host = values[0]
-	}
 	return HealthReport{
 		KeyWords: keyWords, Trouble: trouble, Words: said.Get(wordsHeader), Logs: strings.Join(said.Get(logsHeader), ""),
-		Node: cfg.Node, Service: service, Status: healthpb.HealthCheckResponse_SERVING.String(), Host: host,
+		Node: cfg.Node, Service: service, Status: healthpb.HealthCheckResponse_SERVING.String(),
+		Host:        strings.Join(said.Get(hostHeader), ""),
 		Fingerprint: strings.Join(said.Get(fingerprintHeader), ""), Disk: strings.Join(said.Get(diskHeader), ""),
 		Level: strings.Join(said.Get(levelHeader), ""),
 	}, nil
