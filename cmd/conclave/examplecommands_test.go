@@ -49,7 +49,7 @@ func (c *manualComparison) parseCommandsIn(page, line string) bool {
 		command, operands, known := c.parseCommand(page, args)
 		expands := slices.ContainsFunc(operands, func(arg string) bool { return strings.ContainsAny(arg, "$*{…") })
 		if known && !expands && !strings.Contains(line[:at[0]], "xargs") {
-			if err := validateOperands(command, operands); err != nil {
+			if err := validateOperands(command, operands, args); err != nil {
 				c.differs(line, page, err.Error())
 				known = false
 			}
@@ -60,13 +60,21 @@ func (c *manualComparison) parseCommandsIn(page, line string) bool {
 }
 
 // validateOperands asks a new tree before it refuses, because some commands store an operand in a flag, and then reject the next.
-func validateOperands(command *cobra.Command, operands []string) error {
+// That tree also learns which flags are among args, because a flag can take the place of an operand.
+func validateOperands(command *cobra.Command, operands, args []string) error {
 	if command.ValidateArgs(operands) == nil {
 		return nil
 	}
 	unused, _, err := cli.Root(deps()).Find(strings.Fields(command.CommandPath())[1:])
 	if err != nil {
 		return err
+	}
+	for _, arg := range args {
+		if word := flagWord.FindStringSubmatch(arg); word != nil {
+			if flag := findFlag(unused, word[1]); flag != nil {
+				flag.Changed = true
+			}
+		}
 	}
 	return unused.ValidateArgs(operands)
 }
