@@ -19,6 +19,7 @@ skip+='|TestNoFullTableStopsAWayOut'
 # These apply the same few commands many thousand times, and take longer than all others together.
 repetitive='TestNothingRevokedComesBack|TestOnlyAResumptionGivesAUseBack|TestAGrantEndsWithItsCertificate|TestOneIdentityLeavesRoomForOthers'
 repetitive+='|TestOnlyTheLastUrgentRequestsAreRemembered|TestMoreRestrictionsThanTheTableHolds|TestAThiefWhoIsShutOutKeepsNoPlaces'
+repetitive+='|TestEverySequenceKeepsWhatIsNeededAndDestroysTheRest'
 
 # rapid runs a fifth of the checks, because the tests run with -short.
 if [ "${1:-}" = corpus ]; then

@@ -21,6 +21,8 @@ type contents struct {
 	proofs  map[string]proof
 	request string              // is open, with one of two approvals
 	listed  map[string]document // by command, as the released command line printed them
+
+	hadOutage bool // all nodes were stopped after the listings were taken
 }
 
 // document is decoded JSON. Its values have no type, so that fields which this test does not know are compared too.
@@ -236,6 +238,9 @@ func (s *contents) intact() {
 		now := decode[document](s.client, command)
 		if s.client.program != s.old.program {
 			dropAddedFields(now, listed)
+		}
+		if s.hadOutage {
+			s.acceptLaterIssuing(listed, now)
 		}
 		dropMACRotations(listed)
 		dropMACRotations(now)

@@ -28,6 +28,7 @@ func stoppedUpgrade(u *upgrade) {
 		u.refusedUntilTheRaise(u.new, "node can-restart "+u.nodes[0].ID)
 	}
 	u.stop(u.nodes...)
+	u.hadOutage = true
 
 	u.startAll(u.new)
 	if needsRaise {
@@ -134,11 +135,37 @@ func (u *upgrade) destructionsWaitAgain() {
 			postponed++
 		}
 		version["destroy_at"] = is
+		if fate, has := version["fate"].(document); has && fate["destroy_at"] != nil {
+			fate["destroy_at"] = is
+		}
 		if u.release.Level >= fsm.FinishedLevel { // the listing has had the steps since then
 			u.children(key, "steps")[0]["until"] = is
 		}
 	}
 	if postponed == 0 {
 		u.t.Error("the raise has postponed no destruction")
+	}
+}
+
+// acceptLaterIssuing expects the dates from which a CA's waiting versions issue to be those of a newer listing, unless they are earlier.
+// Verifiers could not fetch a version's CRL during an outage, so its period of publication starts again.
+func (s *contents) acceptLaterIssuing(listed, now document) {
+	if listed["certificates"] == nil {
+		return
+	}
+	newer := s.children(now, "certificates")
+	for i, certificate := range s.children(listed, "certificates") {
+		was, waits := certificate["issues_from"].(string)
+		is, stillWaits := newer[i]["issues_from"].(string)
+		if !waits || !stillWaits {
+			continue
+		}
+		before, err := time.Parse(time.RFC3339, was)
+		must(s.t, err)
+		after, err := time.Parse(time.RFC3339, is)
+		must(s.t, err)
+		if after.After(before) {
+			certificate["issues_from"] = is
+		}
 	}
 }
