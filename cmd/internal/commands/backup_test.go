@@ -81,3 +81,39 @@ func TestMissingKeysFailVerifyAndRestore(t *testing.T) {
 	run("backup save "+at("c.backup"), 0, "")
 	run("backup verify "+dir, 0, "c.backup reaches furthest")
 }
+
+func TestVerifyRecognisesBackupsByTheirContent(t *testing.T) {
+	c, run := atLevel(t, fsm.ServingLevel)
+	dir := t.TempDir()
+	at := func(name string) string { return filepath.Join(dir, name) }
+	write := func(name string, content []byte) {
+		t.Helper()
+		if err := os.WriteFile(at(name), content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var monday, increment bytes.Buffer
+	_, base, err := c.Node("n1").Backups.SaveBase(t.Context(), &monday)
+	if err != nil {
+		t.Fatal(err)
+	}
+	write("notes.txt", []byte("not a backup"))
+	run("backup verify "+dir, 1, "has no backup")
+	write("monday", monday.Bytes())
+	run("backup verify "+dir, 0, "monday reaches furthest")
+	write("monday.backup", monday.Bytes())
+	run("backup verify "+dir, 0, "monday.backup reaches furthest")
+
+	c.CreateKey("later", "ed25519")
+	if _, err := c.Node("n1").Backups.SaveIncrement(t.Context(), &increment, base); err != nil {
+		t.Fatal(err)
+	}
+	write("monday.inc", increment.Bytes())
+	run("backup verify "+dir, kind.ExitNotVerified, "monday.inc shows a later state")
+
+	run("backup save "+at("tuesday.bak"), 0, "")
+	write(".wednesday.backup.new", monday.Bytes()[:1000])
+	run("backup verify "+dir, 0, "tuesday.bak reaches furthest")
+	write("wednesday.bak", monday.Bytes()[:1000])
+	run("backup verify "+dir, kind.ExitNotVerified, "wednesday.bak is left out")
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -16,7 +17,10 @@ import (
 	"github.com/conclave-vault/conclave/vault/custody/epoch"
 )
 
-const lossNote = "Later keys and changes are lost on purpose"
+const (
+	lossNote = "Later keys and changes are lost on purpose"
+	riskNote = "Later keys and changes may be lost"
+)
 
 // filesAround creates a key, and returns the contents of backups and companions from before and after that.
 func (w *world) filesAround(p *process) map[string][]byte {
@@ -43,6 +47,7 @@ func (w *world) filesAround(p *process) map[string][]byte {
 	files["restrictions of later"] = read(w.saveRestrictions(p, events))
 	files["damaged"] = bytes.Clone(files["later"])
 	files["damaged"][bytes.Index(files["later"], []byte("state.age"))+500] ^= 1
+	files["truncated"] = files["later"][:len(files["later"])/2]
 	return files
 }
 
@@ -88,6 +93,20 @@ func TestARestoreIsComparedWithTheFilesAtHand(t *testing.T) {
 			"--log": {
 				logged: files{"a.backup": "later", "a.restrictions": "restrictions of later"}, refused: true, says: "cannot be replayed on this one",
 			},
+
+			"another suffix":           {beside: files{"tuesday.bak": "later"}, refused: true, says: "tuesday.bak has a later state"},
+			"no suffix":                {configured: files{"tuesday": "later"}, refused: true, says: "tuesday has a later state"},
+			"a renamed increment":      {beside: files{"a.inc": "increment"}, refused: true, says: "and pass this file with --log"},
+			"a renamed record of keys": {beside: files{"a.old": "restrictions"}, refused: true, says: "a.old shows that keys"},
+			"other files":              {beside: files{"notes.txt": "junk", "empty": "", "a.bak": "older", "b.bak": "foreign"}},
+			"a node's unfinished file": {beside: files{".a.backup.new": "truncated"}},
+			"a truncated copy":         {beside: files{"a.bak": "truncated"}, says: "a.bak was not compared"},
+			"--log with other suffixes": {
+				logged: files{"z.bak": "later", "a.txt": "restrictions of later"}, refused: true, says: "cannot be replayed on this one",
+			},
+			"--log with a damaged copy": {
+				logged: files{"a.backup": "older", "b.bak": "damaged", "notes.txt": "junk"}, says: "b.bak was not compared",
+			},
 		} {
 			path, cfg := filepath.Join(w.folderWith(contents, c.beside), "chosen.backup"), w.spare()
 			w.must(os.WriteFile(path, contents["chosen"], 0o600))
@@ -114,7 +133,7 @@ func TestARestoreIsComparedWithTheFilesAtHand(t *testing.T) {
 			}
 			_, absent := os.Stat(out)
 			if errors.Is(err, recovery.ErrLoss) != c.refused || (absent != nil) != c.refused || !strings.Contains(said.String(), c.says) ||
-				(c.says == "" && strings.Contains(said.String(), "warning")) {
+				(c.says == "" && strings.Contains(said.String(), "warning")) || strings.Count(said.String(), "b.bak was not") > 1 {
 				t.Errorf("%s: %s", name, &said)
 			}
 			r.LoseLater = true
@@ -214,29 +233,45 @@ func TestARestoreIsComparedWithTheLogsThatTheAnswersOpen(t *testing.T) {
 		w.stop("n1")
 
 		cfg := w.spare()
-		restore := func(log string, flagInRequest, flagWithAnswers bool) error {
-			r, err := recovery.Open(cfg, saved, []string{log}, nil)
+		var said strings.Builder
+		ask := func(log string, loseLater bool) (answers []string) {
+			said.Reset()
+			r, err := recovery.Open(cfg, saved, []string{log}, narrate.To(&said))
 			w.must(err)
-			r.LoseLater = flagInRequest
+			r.LoseLater = loseLater
 			q, err := r.Propose(w.ctx(), "a fire", false, false)
+			w.must(errors.Join(err, r.Close()))
+			wantLossNamed(t, log, q, loseLater)
+			warned := strings.Contains(said.String(), "reaches further") && strings.Contains(said.String(), "--log-key")
+			if warned == loseLater || strings.Contains(q.Begin.Reason, riskNote) == loseLater {
+				t.Errorf("%s: the custodians sign %q, and the operator reads: %s", log, q.Begin.Reason, &said)
+			}
+			return w.answerFiles(q)
+		}
+		restore := func(log string, answers []string, loseLater bool) error {
+			said.Reset()
+			r, err := recovery.Open(cfg, saved, []string{log}, narrate.To(&said))
 			w.must(err)
-			wantLossNamed(t, log, q, flagInRequest)
-			r.LoseLater = flagWithAnswers
-			return errors.Join(w.restore(r, w.answerFiles(q)), r.Close())
+			r.LoseLater = loseLater
+			return errors.Join(w.restore(r, answers), r.Close())
 		}
 		for _, log := range withoutKeys {
-			w.must(errors.Join(restore(log, false, false), os.RemoveAll(cfg.DataDir)))
+			w.must(errors.Join(restore(log, ask(log, false), false), os.RemoveAll(cfg.DataDir)))
 		}
 		for _, log := range withKeys {
-			for _, flagWithAnswers := range []bool{false, true} { // only the request that the custodians signed counts
-				if err := restore(log, false, flagWithAnswers); !errors.Is(err, recovery.ErrLoss) || !strings.Contains(err.Error(), log) {
-					t.Fatalf("%s has a later key, and the restore says: %v", log, err)
-				}
-				if _, err := os.Stat(filepath.Join(cfg.DataDir, datadir.JournalDir)); !errors.Is(err, os.ErrNotExist) {
-					t.Errorf("%s: the refused restore has written a log: %v", log, err)
-				}
+			answers := ask(log, false)
+			err := restore(log, answers, false)
+			if !errors.Is(err, recovery.ErrLoss) || !strings.Contains(err.Error(), log) || !strings.Contains(err.Error(), "same answers") {
+				t.Fatalf("%s has a later key, and the restore says: %v", log, err)
 			}
-			w.must(errors.Join(restore(log, true, false), os.RemoveAll(cfg.DataDir)))
+			if _, err := os.Stat(filepath.Join(cfg.DataDir, datadir.JournalDir)); !errors.Is(err, os.ErrNotExist) {
+				t.Errorf("%s: the refused restore has written a log: %v", log, err)
+			}
+			w.must(errors.Join(restore(log, answers, true), os.RemoveAll(cfg.DataDir)))
+			if !strings.Contains(said.String(), "--lose-later-keys accepts") || !regexp.MustCompile(`\blate\b`).MatchString(said.String()) {
+				t.Errorf("%s: the restore does not name the loss: %s", log, &said)
+			}
+			w.must(errors.Join(restore(log, ask(log, true), false), os.RemoveAll(cfg.DataDir)))
 		}
 	})
 }

@@ -41,16 +41,29 @@ type Evidence struct {
 	Reaches Position
 	// HasState is true for a backup or an increment. Any other file only records that key material was added up to Reaches.
 	HasState bool
+	// IsCompanion is true for an increment or a file of restrictions, which a restore cannot use without its backup.
+	IsCompanion bool
+}
+
+// Backup returns the backup that the file is, or to which it belongs by its name. It is empty for a companion that was renamed.
+func (e Evidence) Backup() string {
+	if !e.IsCompanion {
+		return e.Path
+	}
+	if named := autobackup.BackupOf(e.Path); named != e.Path {
+		return named
+	}
+	return ""
 }
 
 func evidenceOf(path string, m backup.Manifest) Evidence {
 	switch {
 	case m.Since == 0 || m.IsIncrement():
-		return Evidence{path, PositionOf(m), true}
+		return Evidence{Path: path, Reaches: PositionOf(m), HasState: true, IsCompanion: m.IsIncrement()}
 	case m.Material == 0:
-		return Evidence{Path: path}
+		return Evidence{Path: path, IsCompanion: true}
 	}
-	return Evidence{Path: path, Reaches: Position{m.Epoch, m.Material}}
+	return Evidence{Path: path, Reaches: Position{m.Epoch, m.Material}, IsCompanion: true}
 }
 
 // furthestFirst puts a state before a mere record of the same keys, because a state can be restored.
@@ -74,8 +87,16 @@ type NotCompared struct {
 // LossAccepted reports the evidence that the operator has overridden.
 type LossAccepted Evidence
 
-func (NotCompared) event()  {}
-func (LossAccepted) event() {}
+// LogUnread reports an encrypted log that reaches further than the restored state. Only its key shows whether it has later keys.
+type LogUnread Evidence
+
+// OpenedLossAccepted reports a log that has shown later keys after the custodians answered, and that the operator has overridden.
+type OpenedLossAccepted struct{ Path string }
+
+func (NotCompared) event()        {}
+func (LossAccepted) event()       {}
+func (LogUnread) event()          {}
+func (OpenedLossAccepted) event() {}
 
 const (
 	// answerTime bounds each small read, because a share may have been lost with the cluster, and then hangs.
@@ -89,6 +110,7 @@ type comparison struct {
 	from    Position
 	genesis fsm.Roster // identifies the cluster, because several may share a folder
 	tell    Progress
+	skipped []string // files that are already known to be damaged
 	found   []Evidence
 }
 
@@ -135,16 +157,32 @@ func (c *comparison) readClaims(ctx context.Context, dir string) (claims []claim
 	if err := stall.Within(ctx, dir, answerTime, func() (err error) { entries, err = os.ReadDir(dir); return err }); err != nil {
 		return nil, err
 	}
-	for _, path := range backupsAmong(dir, entries) {
+	var named, others []string
+	for _, e := range entries {
+		switch path := filepath.Join(dir, e.Name()); {
+		case slices.Contains(c.skipped, path):
+		case HasBackupName(path):
+			named = append(named, path)
+		default:
+			others = append(others, path)
+		}
+	}
+	for _, path := range slices.Concat(named, others) { // an unrelated file that hangs must not hide the backups
 		var m backup.Manifest
 		var bytes int64
-		err := stall.Within(ctx, dir, answerTime, func() (err error) { m, bytes, err = backup.Peek(path); return err })
+		var isBackup bool
+		err := stall.Within(ctx, dir, answerTime, func() (err error) {
+			if isBackup, err = IsBackupFile(path); isBackup {
+				m, bytes, err = backup.Peek(path)
+			}
+			return err
+		})
 		switch {
 		case errors.Is(err, stall.ErrHung) || ctx.Err() != nil:
 			return claims, err
 		case err != nil:
 			c.tell.of(NotCompared{path, err})
-		case fsm.RosterHash(m.Rosters[0]) != fsm.RosterHash(c.genesis):
+		case !isBackup || fsm.RosterHash(m.Rosters[0]) != fsm.RosterHash(c.genesis):
 		case !m.InRoster():
 			c.tell.of(NotCompared{path, fmt.Errorf("node %s, which wrote it, is not in the custodians' roster", m.Node)})
 		case evidenceOf(path, m).Reaches.Compare(c.from) > 0:
@@ -154,26 +192,37 @@ func (c *comparison) readClaims(ctx context.Context, dir string) (claims []claim
 	return claims, nil
 }
 
-// LaterFile returns the file in the folders for which a restore of that state would be refused, or "". It skips damaged files.
-func LaterFile(ctx context.Context, state backup.Manifest, folders []string) string {
+// LaterFile returns the file in the folders for which a restore of that state would be refused. It skips damaged files.
+func LaterFile(ctx context.Context, state backup.Manifest, folders []string) (_ Evidence, found bool) {
 	c := comparison{from: PositionOf(state), genesis: state.Rosters[0]}
 	for _, dir := range folders {
 		c.search(ctx, dir)
 	}
 	if len(c.found) == 0 {
-		return ""
+		return Evidence{}, false
 	}
-	return slices.MinFunc(c.found, furthestFirst).Path
+	return slices.MinFunc(c.found, furthestFirst), true
 }
 
 // ErrLoss refuses to begin an epoch without keys or changes that the files at hand show.
 var ErrLoss = errors.New("later keys or changes would be lost")
 
-// lossMark separates the operator's reason from the note about the loss.
-const lossMark = " -- Later keys and changes are lost on purpose: "
+// These marks separate the operator's reason from a note about a loss that is certain, or that an encrypted log may yet show.
+const (
+	lossMark = " -- Later keys and changes are lost on purpose: "
+	riskMark = " -- Later keys and changes may be lost: "
+)
+
+// addNote adds a note to the reason, which custodians' programs of every release show and sign.
+func addNote(reason, note string) (string, error) {
+	if excess := len(reason) + len(note) - fsm.MaxReason; excess > 0 {
+		return "", fmt.Errorf("shorten --reason by %d bytes, so that the request has room to tell the custodians of the loss", excess)
+	}
+	return reason + note, nil
+}
 
 // judge searches the folders. If a file reaches further, judge refuses, unless the operator has accepted the loss. In that case it
-// adds the loss to the reason, which custodians' programs of every release show and sign.
+// adds the loss to the reason.
 func (c *comparison) judge(ctx context.Context, folders []string, reason string, accepted bool) (string, error) {
 	for _, dir := range folders {
 		c.search(ctx, dir)
@@ -185,12 +234,11 @@ func (c *comparison) judge(ctx context.Context, folders []string, reason string,
 	if !accepted {
 		return "", c.refusal(furthest)
 	}
-	note := fmt.Sprintf("%sthe cluster goes back to %s, from at least %s", lossMark, c.from, furthest.Reaches)
-	if excess := len(reason) + len(note) - fsm.MaxReason; excess > 0 {
-		return "", fmt.Errorf("shorten --reason by %d bytes, so that the request has room to tell the custodians of the loss", excess)
+	reason, err := addNote(reason, fmt.Sprintf("%sthe cluster goes back to %s, from at least %s", lossMark, c.from, furthest.Reaches))
+	if err == nil {
+		c.tell.of(LossAccepted(furthest))
 	}
-	c.tell.of(LossAccepted(furthest))
-	return reason + note, nil
+	return reason, err
 }
 
 func (c *comparison) refusal(e Evidence) error {
@@ -199,8 +247,12 @@ func (c *comparison) refusal(e Evidence) error {
 		return fmt.Errorf("%w: %s shows that keys or key versions were made after this state (%s). Fetch the newest increment or a "+
 			"newer backup, and restore that. %s", ErrLoss, e.Path, c.from, override)
 	}
-	return fmt.Errorf("%w: %s has a later state (%s) than this one (%s). Keep all files, and restore %s. If that is missing or "+
-		"damaged, fetch another copy. %s", ErrLoss, e.Path, e.Reaches, c.from, autobackup.BackupOf(e.Path), override)
+	step := "restore " + e.Backup() + ". If that was renamed, rename it back; if it is missing or damaged, fetch another copy"
+	if e.Backup() == "" {
+		step = "restore the backup of which it is the increment, and pass this file with --log"
+	}
+	return fmt.Errorf("%w: %s has a later state (%s) than this one (%s). Keep all files, and %s. %s",
+		ErrLoss, e.Path, e.Reaches, c.from, step, override)
 }
 
 // judgeLoss compares the survivor with its node's backup directory.
@@ -215,12 +267,16 @@ func (s *Survivor) judgeLoss(ctx context.Context, reason string, tell Progress) 
 
 // judgeLoss compares the backup and its increment with the later logs, and with every folder of backups that the restore knows of.
 func (r *Restoration) judgeLoss(ctx context.Context, reason string) (string, error) {
-	c := comparison{from: PositionOf(r.saved), genesis: r.saved.Rosters[0], tell: r.tell}
+	c := comparison{from: PositionOf(r.saved), genesis: r.saved.Rosters[0], tell: r.tell, skipped: r.skipped}
 	c.add(r.newestKeys())
+	var unread []Evidence
 	for _, l := range r.later {
-		if l.sealed && r.LoseLater { // judgeOpenedLogs accepts only a loss that the request names
-			c.add(Evidence{Path: l.path, Reaches: r.positionIn(l, l.size)})
+		if r.isSealedAndLonger(l) {
+			unread = append(unread, Evidence{Path: l.path, Reaches: r.positionIn(l, l.size)})
 		}
+	}
+	if r.LoseLater {
+		c.found, unread = append(c.found, unread...), nil
 	}
 	folders := append([]string{filepath.Dir(r.path)}, r.backupDirs...)
 	if target, err := filepath.EvalSymlinks(r.path); err == nil { // a link such as latest.backup may lead into another folder
@@ -230,35 +286,52 @@ func (r *Restoration) judgeLoss(ctx context.Context, reason string) (string, err
 		folders = append(folders, dir)
 	}
 	for i, dir := range folders {
-		if absolute, err := filepath.Abs(dir); err == nil {
-			folders[i] = absolute
-		}
+		folders[i] = absolute(dir)
 	}
 	slices.Sort(folders)
-	return c.judge(ctx, slices.Compact(folders), reason, r.LoseLater)
+	reason, err := c.judge(ctx, slices.Compact(folders), reason, r.LoseLater)
+	if err != nil || len(unread) == 0 {
+		return reason, err
+	}
+	// Most logs are longer than the backup and have no later key, so a refusal would make the override routine. The custodians are told
+	// now, because the operator can accept the loss later without asking them again.
+	for _, e := range unread {
+		r.tell.of(LogUnread(e))
+	}
+	furthest := slices.MinFunc(unread, furthestFirst)
+	return addNote(reason, fmt.Sprintf("%sthe cluster goes back to %s, and an unread log reaches %s", riskMark, c.from, furthest.Reaches))
 }
 
-// judgeOpenedLogs refuses to go on if a log that judgeLoss could not read shows later keys, unless the custodians have signed a loss.
+// isSealedAndLonger reports whether a log reaches beyond the restored state, and only the custodians' answers can open it.
+func (r *Restoration) isSealedAndLonger(l later) bool {
+	return l.sealed && r.positionIn(l, l.size).Compare(PositionOf(r.saved)) > 0
+}
+
+// judgeOpenedLogs refuses to go on if a log that judgeLoss could not read shows later keys, unless the operator accepts that loss, or
+// did so in the request.
 func (r *Restoration) judgeOpenedLogs(signed fsm.BeginEpoch, key *ceremony.BackupIdentity) error {
 	if strings.Contains(signed.Reason, lossMark) {
 		return nil
 	}
 	from := PositionOf(r.saved)
 	for _, l := range r.later {
-		if !l.sealed || r.positionIn(l, l.size).Compare(from) <= 0 {
+		if !r.isSealedAndLonger(l) {
 			continue
 		}
 		events, err := l.read(key)
 		if err != nil {
 			return err
 		}
-		if slices.ContainsFunc(events, func(e fsm.Event) bool {
+		switch hasLaterKeys := slices.ContainsFunc(events, func(e fsm.Event) bool {
 			return e.AddsIrreplaceableData() && r.positionIn(l, e.Leaf+1).Compare(from) > 0
-		}) {
+		}); {
+		case hasLaterKeys && r.LoseLater:
+			r.tell.of(OpenedLossAccepted{l.path})
+		case hasLaterKeys:
 			return fmt.Errorf("%w: %s, which the custodians' answers have opened, shows that keys or key versions were made after this "+
-				"state (%s). Nothing was restored. Restore a newer backup or increment, or use conclave recover on a node whose disk and "+
-				"HSM token are intact. To go back on purpose, make a new request with --lose-later-keys and another --guide or --out. "+
-				"Each of these needs new answers, so delete the present ones", ErrLoss, l.path, from)
+				"state (%s). Nothing was restored. To keep those keys, restore a newer backup or increment, or use conclave recover on a "+
+				"node whose disk and HSM token are intact. Either needs new answers, so delete the present ones then. To go back on "+
+				"purpose, repeat this command with --lose-later-keys and the same answers", ErrLoss, l.path, from)
 		}
 	}
 	return nil
@@ -282,7 +355,7 @@ func (r *Restoration) newestKeys() (newest Evidence) {
 
 // withoutNotes returns the operator's part of a request's reason.
 func withoutNotes(reason string) string {
-	for _, mark := range []string{lossMark, droppedMark} {
+	for _, mark := range []string{lossMark, riskMark, droppedMark} {
 		reason, _, _ = strings.Cut(reason, mark)
 	}
 	return reason

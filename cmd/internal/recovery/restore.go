@@ -40,7 +40,8 @@ type Restoration struct {
 	SettingsFile string
 	// WaiveDigest makes a request that opens the backup without comparing its digest. Afterwards the request decides, not this field.
 	WaiveDigest bool
-	// LoseLater makes a request although the files at hand reach further than the backup. The request then names that loss.
+	// LoseLater makes a request although the files at hand reach further than the backup. The request then names that loss. With the
+	// answers, it accepts the loss of keys that only an encrypted log shows.
 	LoseLater bool
 
 	cfg   config.Config
@@ -56,6 +57,7 @@ type Restoration struct {
 
 	incrementPath string
 	backupDirs    []string            // those among the later logs
+	skipped       []string            // the damaged files in backupDirs, which were reported
 	inconsistent  *InconsistentShares // what combine has found
 }
 
@@ -267,8 +269,8 @@ func (r *Restoration) same(q epoch.Request) error {
 		return errWaiverNotAsked
 	}
 	if !r.Matches(q) {
-		return errors.New("the custodians answered a request for another backup or other --log files: pass the same files, or make " +
-			"a new request")
+		return errors.New("the custodians answered a request for another backup or other --log files: pass the same files and the same " +
+			"--log-key, or make a new request")
 	}
 	return nil
 }

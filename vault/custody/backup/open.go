@@ -3,6 +3,7 @@ package backup
 import (
 	"archive/zip"
 	"bufio"
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -64,6 +65,26 @@ func Peek(path string) (m Manifest, bytes int64, err error) {
 		return m, 0, err
 	}
 	return f.manifest, bytes, f.Close()
+}
+
+// Recognise reports whether a file begins as a backup or one of its companion files does. It reads only the first bytes, so it also
+// recognises a file that is truncated, or that a newer release wrote. A directory, a pipe or a device is not one.
+func Recognise(path string) (bool, error) {
+	file, err := wholefile.OpenStored(path)
+	if errors.Is(err, wholefile.ErrSpecial) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = file.Close() }() // it is only read
+	if info, err := file.Stat(); err != nil || info.IsDir() {
+		return false, err
+	}
+	// The manifest is the first member and is not compressed, so its first field follows the member's header (APPNOTE.TXT 4.3.7).
+	const headBytes = 256
+	head, err := io.ReadAll(io.LimitReader(file, headBytes))
+	return bytes.HasPrefix(head, []byte("PK\x03\x04")) && bytes.Contains(head, []byte(`"conclave_backup"`)), err
 }
 
 func open(path string, check func(f *File, r io.ReaderAt, size int64) error) (*File, error) {

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-vault/conclave/cmd/internal/recovery"
 	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/kind"
+	"github.com/conclave-vault/conclave/vault/custody/backup"
 )
 
 // set is a backup with its companion files.
@@ -26,7 +27,18 @@ type set struct {
 // byState and byRestrictions use positions in the log, because names and clocks say only when a file was written.
 func byState(a, b set) int {
 	return cmp.Or(cmp.Compare(a.State.Epoch, b.State.Epoch), cmp.Compare(a.State.Log.Size, b.State.Log.Size),
-		byRestrictions(a, b), cmp.Compare(a.State.Index, b.State.Index))
+		byRestrictions(a, b), cmp.Compare(a.State.Index, b.State.Index), byName(a, b))
+}
+
+// byName prefers a backup to a renamed copy of it, next to which a restore would not find the companions.
+func byName(a, b set) int {
+	switch named := recovery.HasBackupName(a.path); {
+	case named == recovery.HasBackupName(b.path):
+		return 0
+	case named:
+		return 1
+	}
+	return -1
 }
 
 func byRestrictions(a, b set) int {
@@ -77,15 +89,19 @@ func verifyFurthest(ctx context.Context, env *cli.Env, paths []string, who *cust
 // checkNoBackupIsMissing fails if a companion file reaches further than all sets, and its backup is not there.
 func checkNoBackupIsMissing(ctx context.Context, sets []set, folders []string) error {
 	best := slices.MaxFunc(sets, byState)
-	later := recovery.LaterFile(ctx, best.State, folders)
-	if later == "" {
+	later, found := recovery.LaterFile(ctx, best.State, folders)
+	if !found {
 		return nil
 	}
-	missing := autobackup.BackupOf(later)
+	missing := later.Backup()
+	if missing == "" {
+		return kind.New(kind.NotVerified, fmt.Sprintf("%s shows a later state than %s, but its name does not say to which backup it belongs",
+			later.Path, best.path), map[string]string{kind.MetaTry: "put it next to its backup NAME.backup, as NAME.increment or NAME.restrictions"})
+	}
 	if _, err := os.Stat(missing); err == nil { // a running node has written it since, or it has failed its own check
 		return nil
 	}
-	return kind.New(kind.NotVerified, fmt.Sprintf("%s shows a later state than %s, but its own backup is missing", later, best.path),
+	return kind.New(kind.NotVerified, fmt.Sprintf("%s shows a later state than %s, but its own backup is missing", later.Path, best.path),
 		map[string]string{kind.MetaTry: "fetch " + missing})
 }
 
@@ -131,7 +147,9 @@ func backupsIn(env *cli.Env, paths []string) (files, folders []string, err error
 				env.Say("warning: %s was not fully searched: %v", path, err)
 			} else if entry.IsDir() {
 				folders = append(folders, filepath.Join(path, name))
-			} else if filepath.Ext(name) == ".backup" {
+			} else if is, err := isFullBackup(filepath.Join(path, name)); err != nil {
+				env.Say("warning: %s was not fully searched: %v", path, err)
+			} else if is {
 				files = append(files, filepath.Join(path, name))
 			}
 			return nil
@@ -140,9 +158,23 @@ func backupsIn(env *cli.Env, paths []string) (files, folders []string, err error
 			return nil, nil, err
 		}
 		if len(files) == before {
-			return nil, nil, fmt.Errorf("%s has no file that ends in .backup", path)
+			return nil, nil, fmt.Errorf("%s has no backup", path)
 		}
 	}
 	slices.Sort(files)
 	return slices.Compact(files), folders, nil
+}
+
+// isFullBackup reports whether a file that was found in a directory is to be checked as a backup, and not as the companion of one.
+func isFullBackup(path string) (bool, error) {
+	if filepath.Ext(path) == ".backup" {
+		return true, nil
+	}
+	if is, err := recovery.IsBackupFile(path); !is {
+		return false, err
+	}
+	if m, _, err := backup.Peek(path); err == nil {
+		return m.Since == 0, nil
+	}
+	return !recovery.HasBackupName(path), nil // a damaged companion is reported with its backup
 }

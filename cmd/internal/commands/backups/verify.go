@@ -38,7 +38,8 @@ if one is damaged or belongs to another backup, or if they show that keys are mi
 stdin and checked alone.
 
 To choose a backup for a restore, pass several files, or directories. The command checks them all, and shows the one that reaches
-furthest with its increment, which need not be the newest. A backup that fails is left out, and the exit code is then 9.
+furthest with its increment, which need not be the newest. A backup that fails is left out, and the exit code is then 9. In a
+directory, backups are recognised by their content, whatever their suffix.
 
 Anyone can create a valid backup of their own cluster. To check that this backup belongs to your cluster and that your share opens
 it, pass your identity file. You can also compare genesis_roster with the output of "conclave custodian show".`,

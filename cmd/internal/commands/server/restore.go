@@ -55,8 +55,9 @@ and the cluster is then restored as it was when that file was written. A rehears
 
 The command makes no request if it finds a later state of the cluster, or a record of keys that the backup lacks. It looks in the
 backup's folder, in backup.directory and in the sources of --log. --lose-later-keys accepts that loss, and so does --no-increment.
-Without --log-key, an archive or a data directory can be read only once the custodians have answered. If it shows such keys, the
-command stops then, and restores nothing.
+It recognises backups by their content, whatever their suffix. Without --log-key, an archive or a data directory can be read only
+once the custodians have answered. If it shows such keys, the command stops then, and restores nothing. To accept that loss, repeat
+it with --lose-later-keys and the same answers.
 
 The restrictions in these sources are replayed. If one cannot be replayed, the keys that it affects are held. By default, all other
 keys are also held until an administrator releases them. To avoid that, use --complete, but only if you know that the sources

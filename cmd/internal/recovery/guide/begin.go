@@ -71,7 +71,7 @@ func (g *Guide) Restore(ctx context.Context, cfg config.Config, open func(recove
 			return g.outdated(errors.New("it was made with another choice of --waive-digest"))
 		}
 		if !r.Matches(*g.request) {
-			return g.outdated(errors.New("it was made for another backup or other --log files"))
+			return g.outdated(errors.New("it was made for another backup or other --log files, or with another --log-key"))
 		}
 		answers, err := g.awaitAnswers(ctx)
 		if err == nil {

@@ -45,6 +45,12 @@ func To(w io.Writer) recovery.Progress {
 		case recovery.LossAccepted:
 			say(w, "warning: %s reaches further (%s). The request tells the custodians that later keys and changes are lost",
 				quote.Line(e.Path), e.Reaches)
+		case recovery.LogUnread:
+			say(w, "warning: the encrypted log in %s reaches further (%s), and may show later keys. To find out before the custodians "+
+				"answer, make a new request with that node's --log-key. Otherwise their answers open the log. If it shows later keys, the "+
+				"restore then stops, and --lose-later-keys continues it with the same answers", quote.Line(e.Path), e.Reaches)
+		case recovery.OpenedLossAccepted:
+			say(w, "warning: %s shows later keys or key versions, and --lose-later-keys accepts their loss", quote.Line(e.Path))
 		case recovery.RestrictionsSkipped:
 			say(w, "warning: %s belongs to a later backup, so its revocations cannot be replayed on this one", quote.Line(e.Path))
 		case recovery.WitnessPromoted:
