@@ -62,7 +62,8 @@ func FateText(v Fated) string {
 			dates += ", as a person ordered, although it is " + kept
 		}
 		add(true, dates)
-		add(f.GetCallsHold(), "a call before then holds the destruction")
+		add(f.GetCallsHold() && !isOverdue(f), "a call before then holds the destruction")
+		add(f.GetCallsHold() && isOverdue(f), "a call still holds the destruction")
 		add(!f.GetCallsHold(), "no call holds the destruction")
 		return quote.Line(strings.Join(clauses, "; "))
 	}
@@ -111,8 +112,15 @@ func stopDate(f *vaultpb.VersionFate, doing string) string {
 	return stops + doing + " on " + plain.Date(f.GetStopsAt().AsTime())
 }
 
+// isOverdue reports whether the date of a destruction has passed. It can wait for long, as for the report of a node that is down.
+func isOverdue(f *vaultpb.VersionFate) bool { return f.GetDestroyAt().AsTime().Before(time.Now()) }
+
 func fateDates(f *vaultpb.VersionFate) string {
-	dates := stopDate(f, "working") + ", and is destroyed on " + plain.Date(f.GetDestroyAt().AsTime())
+	destroyed := ", and is destroyed on "
+	if isOverdue(f) {
+		destroyed = ", and was due to be destroyed on "
+	}
+	dates := stopDate(f, "working") + destroyed + plain.Date(f.GetDestroyAt().AsTime())
 	if f.GetWithFolder() {
 		dates += ", with the retirement of its folder"
 	}

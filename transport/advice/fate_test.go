@@ -3,6 +3,9 @@ package advice_test
 import (
 	"strings"
 	"testing"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
@@ -66,5 +69,21 @@ func TestAProtectedVersionShowsTheDatesThatMatter(t *testing.T) {
 		"its class protects it, so it can be destroyed from 2030-01-01 00:00 UTC at the earliest"
 	if got := advice.FateText(&vaultpb.KeyVersion{Fate: fate}); got != want {
 		t.Error(got)
+	}
+}
+
+func TestALateDestructionIsCalledOverdue(t *testing.T) {
+	due := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
+	k := fsm.Key{Algorithm: "aes-256-gcm", Versions: []fsm.KeyVersion{{Version: 1, State: fsm.StateDestroyScheduled}}}
+	fate := fsm.Fate{DestroyAt: fsm.TimeOf(due), CallsHold: true}
+	for late, want := range map[time.Duration]string{0: "goes on 2020-01-01", 24 * time.Hour: "goes on 2020-01-01, overdue"} {
+		if got := advice.VersionStanding(fsm.New().State(), &k, &k.Versions[0], fate, fsm.TimeOf(due.Add(late))); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+	at := timestamppb.New(due)
+	text := advice.FateText(&vaultpb.KeyVersion{Fate: &vaultpb.VersionFate{Kind: advice.FateDated, StopsAt: at, DestroyAt: at, CallsHold: true}})
+	if !strings.Contains(text, "was due to be destroyed on 2020-01-01") || strings.Contains(text, "before then") {
+		t.Error(text)
 	}
 }

@@ -89,6 +89,7 @@ func VersionStanding(s *fsm.State, k *fsm.Key, v *fsm.KeyVersion, f fsm.Fate, no
 	switch {
 	case !f.DestroyAt.IsZero():
 		add(true, goesOn(f))
+		add(now.After(f.DestroyAt), "overdue")
 		add(v.InUseOverridden, "with override")
 	case state == fsm.StateDestroyScheduled:
 		add(true, heldStanding(v))

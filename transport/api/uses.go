@@ -92,7 +92,7 @@ func UseToPB(e uses.Use, keyName func(id string) fsm.KeyName) *vaultpb.Use {
 		since = timestamppb.New(e.Since)
 	}
 	return &vaultpb.Use{
-		Node: string(e.Node), Kind: kind, Count: e.Count, Since: since,
+		Node: string(e.Node), Kind: kind, Count: e.Uses(), Since: since,
 		Sequence: e.Sequence, Time: timestamppb.New(e.Time), Boot: e.Boot, Index: e.Index, Key: key, KeyId: id,
 		Version: e.Version, Action: e.Action, Principal: e.Principal, Credential: e.Credential, Factors: e.Factors, Door: e.Door, Address: e.Address,
 		RequestId: e.RequestID, Reason: e.Reason, Bytes: e.Bytes, Outcome: e.Outcome.String(), Withholds: e.Of, Missing: e.Missing,

@@ -22964,7 +22964,7 @@ type Use struct {
 	// For refused: earlier refusals that were only counted. For not-recorded: the number of missing uses, or 0 if unknown. For a read:
 	// repeats that were only counted.
 	Missing uint64 `protobuf:"varint,21,opt,name=missing,proto3" json:"missing,omitempty"`
-	// The number of uses that the record stands for, if it is that of a batch or a summary; bytes is then their sum. 0: a single use.
+	// The number of uses that the record stands for: 1, or more for a batch or a summary, where bytes is their sum. 0 for not-recorded.
 	Count         uint64                 `protobuf:"varint,22,opt,name=count,proto3" json:"count,omitempty"`
 	Since         *timestamppb.Timestamp `protobuf:"bytes,23,opt,name=since,proto3" json:"since,omitempty"` // of a summary: the time of its first use
 	Kind          string                 `protobuf:"bytes,60,opt,name=kind,proto3" json:"kind,omitempty"`   // use: a key use; request: a request refused before it reached a key, or a connection; read; empty for not-recorded

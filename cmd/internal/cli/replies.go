@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/transport/advice"
+	"github.com/conclave-vault/conclave/transport/advice/plain"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
 
@@ -62,14 +63,15 @@ func KeyState(o Object) any {
 	state := TextOf(o.Get("state"))
 	versions, _ := o.Get("versions").([]any)
 	all := []string{Stopped(state, o)} // for a reply without a standing
-	others := map[string][]any{}       // any: as Cell takes lists
+	others := map[string][]uint32{}
 	for _, v := range objects(versions) {
 		if standing := TextOf(v.Get("standing")); standing != "" && v.Get("version") == o.Get("primary_version") {
 			all[0] = standing
 			continue
 		}
 		for _, concern := range concernsOf(v, fsm.StateNamed(state)) {
-			others[concern] = append(others[concern], v.Get("version"))
+			number, _ := v.Get("version").(uint32)
+			others[concern] = append(others[concern], number)
 		}
 	}
 	if object, ok := o.Get("object").(Object); ok {
@@ -77,10 +79,31 @@ func KeyState(o Object) any {
 	}
 	for _, concern := range []string{areCompromised, areToGo, areToGoAnyway, areKept, areHeld} {
 		if those := others[concern]; those != nil {
-			all = append(all, fmt.Sprintf(concern, Look{}.Cell(those)))
+			all = append(all, fmt.Sprintf(concern, briefVersions(those)))
 		}
 	}
 	return strings.Join(all, ", ")
+}
+
+// briefVersions names ascending versions in a cell: "1,2", "1-999", or "500 versions" if even ranges would be too many.
+func briefVersions(numbers []uint32) string {
+	const maxParts = 6
+	var parts []string
+	for first := 0; first < len(numbers); first++ {
+		last := first
+		for last+1 < len(numbers) && numbers[last+1] == numbers[last]+1 {
+			last++
+		}
+		part := fmt.Sprint(numbers[first])
+		if last-first >= 2 {
+			part, first = fmt.Sprintf("%d-%d", numbers[first], numbers[last]), last
+		}
+		parts = append(parts, part)
+	}
+	if len(parts) > maxParts {
+		return plain.Count(len(numbers), "version")
+	}
+	return strings.Join(parts, ",")
 }
 
 // What a list of keys says about versions other than the primary one.
@@ -209,11 +232,12 @@ func nextDate(k *vaultpb.Key, version Object) any {
 	case awaitsOfficer(version):
 		return "waits for an officer"
 	case version.Get("state") == "pre-active" && version.Get("activate_at") != nil: // a compromised version keeps its date
-		return Phrase{"active", version.Get("activate_at")}
+		at, _ := version.Get("activate_at").(time.Time)
+		return datedStep("active", "activation", at)
 	case rotates && (!isDeactivated || !ends.Before(replaced.AsTime())):
 		return replacement(version, replaced.AsTime())
 	case isDeactivated && (stops.IsZero() || ends.Before(stops)):
-		next = Phrase{"deactivated", ends}
+		next = datedStep("deactivated", "deactivation", ends)
 		if still := advice.StillDoes(TextOf(fate.Get("remaining_use"))); still != "" {
 			next = append(next, "("+still+")")
 		}
@@ -224,11 +248,11 @@ func nextDate(k *vaultpb.Key, version Object) any {
 	if doesStop {
 		next = append(next, "stops", stops)
 	}
-	if destroyed := cmp.Or(fate.Get("destroy_at"), version.Get("destroy_at")); destroyed != nil {
+	if destroyed, dated := cmp.Or(fate.Get("destroy_at"), version.Get("destroy_at")).(time.Time); dated {
 		if doesStop {
 			next = append(next, "and is")
 		}
-		next = append(next, "destroyed", destroyed)
+		next = append(next, datedStep("destroyed", "destruction", destroyed)...)
 	}
 	if next == nil {
 		return nil
@@ -236,12 +260,17 @@ func nextDate(k *vaultpb.Key, version Object) any {
 	return next
 }
 
+// datedStep describes a step that has not run yet. If its date has passed, "destroyed 24h ago" would say that it has.
+func datedStep(outcome, step string, at time.Time) Phrase {
+	if at.Before(time.Now()) {
+		return Phrase{step + " was due", at}
+	}
+	return Phrase{outcome, at}
+}
+
 // replacement is for a primary version that a rotation replaces before any date ends it.
 func replacement(version Object, at time.Time) Phrase {
-	next := Phrase{"replaced", at}
-	if at.Before(time.Now()) {
-		next = Phrase{"replacement was due", at}
-	}
+	next := datedStep("replaced", "replacement", at)
 	if end := version.Get("deactivate_at"); end != nil { // a rotation passes this date on to the next version
 		next = append(next, "and the key is deactivated", end)
 	}

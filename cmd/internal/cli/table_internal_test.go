@@ -3,7 +3,10 @@ package cli
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-vault/conclave/transport/advice"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
@@ -96,4 +99,45 @@ func TestAHoldHidesNoState(t *testing.T) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
+}
+
+func TestAKeysRowStaysShortWithManyVersions(t *testing.T) {
+	for want, retires := range map[string]func(n uint32) bool{
+		"active, 1,2 to destroy":          func(n uint32) bool { return n <= 2 },
+		"active, 1-999 to destroy":        func(uint32) bool { return true },
+		"active, 1-6,8,10-999 to destroy": func(n uint32) bool { return n != 7 && n != 9 },
+		"active, 500 versions to destroy": func(n uint32) bool { return n%2 == 1 },
+	} {
+		k := &vaultpb.Key{State: "active", PrimaryVersion: 1000}
+		for n := uint32(1); n < 1000; n++ {
+			v := &vaultpb.KeyVersion{Version: n, State: "active"}
+			if retires(n) {
+				v.Fate = &vaultpb.VersionFate{Kind: advice.FateDated, CallsHold: true}
+			}
+			k.Versions = append(k.Versions, v)
+		}
+		if got := TextOf(KeyState(Message(k.ProtoReflect()))); got != want {
+			t.Errorf("%.80q, want %q", got, want)
+		}
+	}
+}
+
+// A step can be late, as when a destruction waits for a node that is down.
+func TestALateStepIsNotShownAsDone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		now := time.Now()
+		past, future := timestamppb.New(now.Add(-24*time.Hour)), timestamppb.New(now.Add(24*time.Hour))
+		for want, v := range map[string]*vaultpb.KeyVersion{
+			"destroyed in 24h":             {State: "destroy-scheduled", DestroyAt: future},
+			"destruction was due 24h ago":  {State: "destroy-scheduled", DestroyAt: past},
+			"deactivated in 24h":           {State: "active", OriginatorPeriodEndsAt: future},
+			"deactivation was due 24h ago": {State: "active", OriginatorPeriodEndsAt: past},
+			"active in 24h":                {State: "pre-active", ActivateAt: future},
+			"activation was due 24h ago":   {State: "pre-active", ActivateAt: past},
+		} {
+			if got := (Look{Now: now}).Cell(nextDate(new(vaultpb.Key), Message(v.ProtoReflect()))); got != want {
+				t.Errorf("%q, want %q", got, want)
+			}
+		}
+	})
 }

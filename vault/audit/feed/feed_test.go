@@ -344,7 +344,7 @@ func TestAFloodIsCountedAndHidesNothing(t *testing.T) {
 		}
 		n.cfg.Usage.Refuse(usage.Entry{Time: time.Now(), Key: "k", Class: "cheap"})
 		got := n.after(2 * time.Minute)
-		if len(got) != 102 || got[100].Class != "cheap" || got[101].Missing != 899 || got[101].Type != feed.Refusal {
+		if len(got) != 102 || got[100].Class != "cheap" || got[100].Count != 1 || got[101].Missing != 899 || got[101].Type != feed.Refusal {
 			n.Errorf("%d records, the last %+v", len(got), got[len(got)-1])
 		}
 	})

@@ -99,7 +99,7 @@ func ofUsage(e *usage.Entry) (r Record) {
 			Type: Use, Index: e.Index, Action: e.Action, Outcome: e.Outcome.String(), Actor: e.Principal, Credential: e.Credential, Factors: e.Factors, Door: e.Door, Address: e.Address,
 			Subject: e.KeyID, Version: e.Version, Class: e.Class, Bytes: e.Bytes, Withholds: e.Of, RequestID: e.RequestID, Reason: e.Reason,
 		}
-		if r.Count = e.Count; !e.Since.IsZero() {
+		if r.Count = e.Uses(); !e.Since.IsZero() {
 			r.Detail = "since " + e.Since.Format(time.RFC3339Nano)
 		}
 		if e.Key != "" {
