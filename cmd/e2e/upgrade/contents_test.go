@@ -189,7 +189,7 @@ func (s *contents) fillCA() {
 
 // volatile are the fields of listings that change when keys are used or time passes, and advice that a release may reword.
 var volatile = []string{"index", "last_used_at", "encryptions", "encryption_bound", "reserved", "reserved_bytes", "reserved_operations",
-	"spent_bytes", "spent_operations", "why"}
+	"spent_bytes", "spent_operations", "needed_until", "protected_until", "why"}
 
 // intact checks on every node that results still open and restrictions still hold, and that the listings are unchanged.
 func (s *contents) intact() {

@@ -26,13 +26,16 @@ func (s *contents) fillLevel7() {
 		key create kept/retired/cards --algorithm aes-256-gcm
 		key rotate kept/retired/cards
 		class create moved --originator-period 0 --recipient-period 0 --rotate-every 0`)
-	s.old.exits(kind.ExitKeyState, "", "encrypt kept/ordered --version 1 --in message")
-	eventually(s.t, "the call holds the order", func() error {
-		if cause := s.old.ok("key show kept/ordered --field versions.0.destruction_held_for"); cause != "asked" {
-			return fmt.Errorf("the destruction is held for %q", cause)
-		}
-		return nil
-	})
+	// The checks call kept/destroy-scheduled after every step, so it is held before the keys are listed.
+	for _, key := range []string{"kept/ordered", "kept/destroy-scheduled"} {
+		s.old.exits(kind.ExitKeyState, "", "encrypt "+key+" --version 1 --in message")
+		eventually(s.t, "the call holds the order", func() error {
+			if cause := s.old.ok("key show " + key + " --field versions.0.destruction_held_for"); cause != "asked" {
+				return fmt.Errorf("the destruction of %s is held for %q", key, cause)
+			}
+			return nil
+		})
+	}
 
 	// Version 1 is trimmed, and version 3 stays unproved.
 	s.moveVersion(2, false)
