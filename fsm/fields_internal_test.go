@@ -65,7 +65,8 @@ func TestEveryFieldOfAClassIsAControl(t *testing.T) {
 // TestSnapshotsHaveEveryFieldOfTheState: a node that is restored from a snapshot without one goes another way at the next entry.
 func TestSnapshotsHaveEveryFieldOfTheState(t *testing.T) {
 	derived := []string{"drained", "wrapped", "access", "byName", "form", "parts", "digestOnce", "copying", "digest", "windows",
-		"heldDestructions", "silence", "sampled", "rehearsed", "holding", "damage", "masterSum", "unsummed", "scratchFrame", "servingSince"}
+		"heldDestructions", "silence", "sampled", "rehearsed", "holding", "damage", "masterSum", "unsummed", "scratchFrame", "servingSince",
+		"latestReports"}
 	written := func(s *State) []byte {
 		var b bytes.Buffer
 		if err := s.WriteSnapshot(&b); err != nil {
@@ -124,7 +125,7 @@ func TestEverythingInTheStateIsJudgedForGraces(t *testing.T) {
 	compared := "nodes certificates foreign keys tombstones tainted classes grants groups factors SealedAt Epoch Hold Lockdowns"
 	// No decryption under a grace reads these, or they follow from the others, or no restriction changes them. Such keys have no usage limits and need no approvals.
 	others := `applied now cluster lastBarrier restriction leftAvailable drained wrapped tree tokens identities byName names barriers requests perClass lostTaints schedule uses worn ledger
-		silence heldDestructions sampled rehearsed marks holding damage masterSum unsummed scratchFrame servingSince
+		silence heldDestructions latestReports sampled rehearsed marks holding damage masterSum unsummed scratchFrame servingSince
 		grantChanges access changeRequests issuers issued issuedEnds issuedCounts people graces held former rosters master ceremonies form parts digestOnce copying digest
 		ID Dev FeatureLevel Authority CreatedAt MasterGeneration GossipKnown GossipSince Former Begun Unaccounted
 		Kept Approvals Moved ErasedAt HeldForgotten Floor Lease

@@ -431,6 +431,7 @@ func (k *Key) tally(s *State, by int) {
 		}
 		if len(v.Tainted) > 0 {
 			k.report(s, v.Tainted, by)
+			s.latestReports.count(k, v.CompromisedAt, by)
 			for _, alias := range v.Aliases {
 				k.report(s, alias, by)
 			}

@@ -27,6 +27,8 @@ type State struct {
 	silence          Silence // see LastSilence
 	heldDestructions int     // derived: see Schedule.CountHeld
 
+	latestReports LatestReports // derived: of keys and tombstones
+
 	tree Frontier
 
 	nodes        sorted[NodeID, *Node]
@@ -187,7 +189,7 @@ func (s *State) copy() *State {
 	s.checksumNewRecords()
 	c := &State{
 		applied: s.applied, now: s.now, cluster: s.cluster, lastBarrier: s.lastBarrier, restriction: s.restriction, leftAvailable: s.leftAvailable, drained: s.drained, wrapped: s.wrapped, tree: s.tree,
-		heldDestructions: s.heldDestructions, silence: s.silence,
+		heldDestructions: s.heldDestructions, silence: s.silence, latestReports: s.latestReports,
 		byName: s.byName.copy(), names: s.names.copy(), perClass: s.perClass.copy(), tainted: s.tainted.copy(), schedule: s.schedule.copy(),
 		worn: s.worn.copy(), requests: s.requests.copyDerived(), ledger: s.ledger, master: s.master, parts: s.parts, access: s.access,
 		issuedEnds: s.issuedEnds.copy(), issuedCounts: s.issuedCounts.copy(), windows: s.windows.copy(),

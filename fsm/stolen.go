@@ -3,6 +3,8 @@ package fsm
 import (
 	"crypto/sha256"
 	"slices"
+	"strings"
+	"time"
 )
 
 // A theft is reported of one key, but it is the material that was stolen. That may be here under other names too (twins), or be the key of a client or of an
@@ -27,6 +29,27 @@ func (k *Key) report(s *State, hash []byte, by int) {
 		s.tainted.Delete(string(hash))
 	} else {
 		s.tainted.Set(string(hash), n)
+	}
+}
+
+// LatestReports describes the last second in which a private key was reported as compromised. CRLs take their time and number from
+// it. No command reads it.
+type LatestReports struct {
+	Second   Time // zero if there is no report
+	Versions int  // how many were reported in that second
+}
+
+// count adds (1) or removes (-1) a compromised version of k. A report is never withdrawn, so Second need not go back.
+func (l *LatestReports) count(k *Key, at Time, by int) {
+	// Only the algorithm shows that a destroyed version was a key pair.
+	if k.PublicOnly || strings.HasPrefix(k.Algorithm, "aes-") || strings.HasPrefix(k.Algorithm, "hmac-") {
+		return
+	}
+	switch second := TimeOf(at.Time().Truncate(time.Second)); {
+	case second.After(l.Second):
+		*l = LatestReports{Second: second, Versions: by}
+	case second == l.Second:
+		l.Versions += by
 	}
 }
 
@@ -87,6 +110,9 @@ func (cs Compromises) Reported(key Fingerprint) bool { return cs.isTainted(key[:
 func (cs Compromises) Stolen(key Fingerprint) bool {
 	return cs.Any() && cs.isStolen(key[:])
 }
+
+// Latest returns the latest reports that can have made Stolen true. It omits versions that a restore has lost.
+func (cs Compromises) Latest() LatestReports { return cs.state.latestReports }
 
 func (cs Compromises) isTainted(hash []byte) bool {
 	_, known := cs.state.tainted.Get(string(hash))

@@ -256,3 +256,24 @@ func TestATheftWaitsForAGraceThatMayRestOnIt(t *testing.T) {
 		}
 	}
 }
+
+// CRL numbers depend on these figures, so every node must have them, however it came by its state.
+func TestTheLatestReportsOutlastTheKey(t *testing.T) {
+	s := cluster(t, true)
+	for _, name := range []string{"early", "first", "second"} {
+		s.must(importing(name, "ed25519", keyPair(name)))
+	}
+	s.must(importing("secret", "aes-256-gcm", secretKey("secret")))
+	s.must(partnerWith("partner", "partner"))
+	s.must(theftOf("early", 0))
+	s.clock = fsm.TimeOf(s.clock.Time().Truncate(time.Second)).Add(time.Minute)
+	want := fsm.LatestReports{Second: s.clock, Versions: 2}
+	for _, name := range []fsm.KeyName{"first", "secret", "partner"} {
+		s.must(theftOf(name, 0))
+	}
+	s.afterTheft("second", func(when string, state *fsm.State) {
+		if got := state.Compromises().Latest(); got != want {
+			t.Errorf("%s: %+v, want %+v", when, got, want)
+		}
+	})
+}

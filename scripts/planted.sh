@@ -105,7 +105,7 @@ mistime_steps() {
     's/^\tx\.state\.ledger\.PeriodsSince = .*$/if planted != "period-not-restarted" { & }/'
   edit fsm/renewalorder.go 's/^\t+x\.restartPublication\(.*\)$/if planted != "seal-ignored" { & }/'
   edit vault/outages.go 's/^\tif !unreported/& || planted == "outage-ignored"/'
-  edit vault/issuer/status.go 's/; ok /\; ok \&\& (planted != "old-revocations-omitted" || c.Version == i.Record.Primary) /'
+  edit vault/issuer/crl.go 's/; ok /\; ok \&\& (planted != "old-revocations-omitted" || c.Version == i.Record.Primary) /'
 }
 
 misreport_dates() {

@@ -88,9 +88,10 @@ func WhatStops(ctx context.Context, c vaultpb.KeysClient, req *vaultpb.ChangeKey
 		}
 	}
 	if k.GetIssues() == string(fsm.IssuesX509) {
-		kept = "verifiers accept an attacker's certificates until the parent CA revokes this CA's certificate, which this " +
-			"command does not do; " + suggest.Command("conclave incident %s", k.GetName()) + " shows how.\nThis cluster " +
-			"immediately refuses all clients that chain to this CA and are admitted by a client-cert trust rule"
+		kept = "each parent in this cluster lists the certificates that it has recorded for them on its CRL, so verifiers that check " +
+			"it refuse all that they have issued.\nVerifiers accept an attacker's certificates until any other parent revokes this " +
+			"CA, or, if it is a root, until they remove it; " + suggest.Command("conclave incident %s", k.GetName()) + " shows how.\n" +
+			"This cluster immediately refuses all clients that chain to this CA and are admitted by a client-cert trust rule"
 	}
 	if !k.GetPublicOnly() && slices.ContainsFunc(k.GetVersions(), func(v *vaultpb.KeyVersion) bool { return v.GetOrigin() == "imported" || v.GetExportedAt() != nil }) {
 		kept += ".\nCopies of it under other names are disabled too, and so are logins that depend on it"

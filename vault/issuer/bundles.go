@@ -79,7 +79,8 @@ func (k *Keeper) crls(ctx context.Context, i Issuer, caller *policy.Principal) (
 // whollyRevoked reports whether the issuing version is revoked, and no other version needs a CRL that it cannot sign.
 func (i Issuer) whollyRevoked(now fsm.Time) bool {
 	signing, _ := i.State.Issuers().Signing(i.Key)
-	return i.State.Issuers().RevokedAbove(signing) != nil && len(i.healthAt(now).Gaps()) == 0
+	ca := i.healthAt(now)
+	return ca.IsRevoked(signing) && len(ca.Gaps()) == 0
 }
 
 // issuingFirst orders the chains for programs that read only the first block of a PEM file.

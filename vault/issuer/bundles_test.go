@@ -67,7 +67,7 @@ func TestTheBundleOfCRLs(t *testing.T) {
 
 	_, second := p.parsed(p.issue("dns:www.example.com"))
 	p.changeVersion("ca", 2, fsm.ActionCompromise)
-	p.bundleHas(nil, file, 0)
+	p.bundleHas(nil, file, 2) // the root's lists, which have the stolen version
 	p.must(p.n1.Revoke(p.ctx, p.Admin, vaulttest.Request(), issuer.Revocation{Issuer: "root", Serial: second.SerialNumber.Text(16)}))
 	p.bundleHas(nil, file, 2)
 }

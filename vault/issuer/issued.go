@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-vault/conclave/vault/certs/certname"
 	"github.com/conclave-vault/conclave/vault/control"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/issuer/cahealth"
 	"github.com/conclave-vault/conclave/vault/policy"
 )
 
@@ -65,6 +66,7 @@ func (i Issuer) certificateOf(record *fsm.Issued) Certificate {
 func (k *Keeper) Certificate(ctx context.Context, c policy.Principal, name fsm.KeyName, serial string) (found Certificate, err error) {
 	_, err = k.find(ctx, c, fsm.ReadKey, name, "", func(i Issuer) (err error) {
 		if found, err = i.certificate(serial); err == nil {
+			found.Issued = cahealth.AsPublished(i.State, found.Issued)
 			found.Warning = i.doubts(found.Version)
 		}
 		return err
@@ -122,6 +124,7 @@ func (k *Keeper) Certificates(ctx context.Context, c policy.Principal, name fsm.
 	address, _ := certname.IP(strings.TrimPrefix(part, "ip:"))
 	named := func(n string) bool { return strings.Contains(strings.ToLower(n), part) || n == "ip:"+address }
 	for one := range i.State.Issuers().IssuedBy(name, after) {
+		one = cahealth.AsPublished(i.State, one)
 		if one.NotAfter.Before(now) || f.Revoked && !one.Revoked() || f.EndsWithin != 0 && one.NotAfter.After(now.Add(f.EndsWithin)) ||
 			f.Named != "" && !slices.ContainsFunc(NamesOf(one), named) {
 			continue

@@ -21,6 +21,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/vault/guard"
+	"github.com/conclave-vault/conclave/vault/issuer/cahealth"
 )
 
 // Limits of one request. The size leaves room for that many certificates with SHA-512 hashes.
@@ -156,7 +157,7 @@ func (k *Keeper) answerOCSP(ctx context.Context, i Issuer, query []byte) ([]byte
 		if c := records[n]; c != nil && (c.Version != by.version || !id.names(by.chain[0])) {
 			records[n] = nil
 		}
-		if answers[n], err = statusOf(id, i.withCompromise(records[n]), now); err != nil {
+		if answers[n], err = statusOf(id, cahealth.AsPublished(i.State, records[n]), now); err != nil {
 			return nil, err
 		}
 	}
@@ -188,18 +189,6 @@ func (i Issuer) responder(ids []certID, records []*fsm.Issued) (authority, bool)
 		}
 	}
 	return authority{}, false
-}
-
-// withCompromise returns a certificate as revoked if the cluster knows that its private key is compromised, whether or not anyone has
-// revoked it yet. It takes and returns nil for a certificate without a record.
-func (i Issuer) withCompromise(c *fsm.Issued) *fsm.Issued {
-	if c == nil || c.Revoked() || !i.State.Compromises().Stolen(c.Subject) {
-		return c
-	}
-	stolen := *c
-	stolen.Cause = fsm.CauseKeyCompromise
-	stolen.RevokedAt = c.At // the index of compromised keys has no dates, and no use of the certificate is known to be safe
-	return &stolen
 }
 
 // statusOf takes nil for a certificate without a record.

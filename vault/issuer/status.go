@@ -1,15 +1,10 @@
 package issuer
 
 import (
-	"cmp"
 	"context"
 	"crypto"
-	"crypto/rand"
-	"crypto/x509"
 	"errors"
 	"fmt"
-	"math/big"
-	"slices"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
@@ -113,37 +108,4 @@ func thisUpdate(now time.Time, changed fsm.Time) time.Time {
 		return changed.Time().Truncate(time.Second)
 	}
 	return at
-}
-
-// revocationList is the CRL of one version (RFC 5280 §5). Its number is its time, then the count of revocations: it rises on every node, and across a restore.
-func (k *Keeper) revocationList(ctx context.Context, i Issuer, chain fsm.Chain) ([]byte, error) {
-	at := thisUpdate(k.now(ctx), i.RevokedAt)
-	number := new(big.Int).Lsh(big.NewInt(at.Unix()), 28)
-	number.Add(number, new(big.Int).SetUint64(i.Revocations%(1<<28)))
-	return k.signStatus(ctx, i, chain.Version, k.signed.lists, "list", number.String(), func(key crypto.Signer) ([]byte, error) {
-		by, err := parseChain(chain)
-		if err != nil {
-			return nil, err
-		}
-		list := &x509.RevocationList{Number: number, ThisUpdate: at, NextUpdate: at.Add(crlLife)}
-		// A verifier may take any CRL of a name for all certificates of that name.
-		covered := append(i.healthAt(fsm.TimeOf(at)).EverWithSubject(by.chain[0].RawSubject), chain.Version)
-		for c := range i.State.Issuers().IssuedBy(i.Key, "") {
-			if !c.Revoked() || !slices.Contains(covered, c.Version) {
-				continue
-			}
-			if serial, ok := new(big.Int).SetString(c.Serial, 16); ok && c.NotAfter.Time().Add(crlLife).After(at) {
-				list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, x509.RevocationListEntry{SerialNumber: serial, RevocationTime: c.RevokedAt.Time(), ReasonCode: c.Cause.Code()})
-			}
-		}
-		return x509.CreateRevocationList(rand.Reader, list, asCRLIssuer(by.chain[0]), key)
-	})
-}
-
-// asCRLIssuer supplies two extensions that crypto/x509 demands, and that an imported CA may lack.
-func asCRLIssuer(ca *x509.Certificate) *x509.Certificate {
-	complete := *ca
-	complete.KeyUsage = cmp.Or(ca.KeyUsage, x509.KeyUsageCRLSign)
-	complete.SubjectKeyId = keyIDOf(ca)
-	return &complete
 }

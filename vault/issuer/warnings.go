@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-vault/conclave/fsm"
 	"github.com/conclave-vault/conclave/internal/suggest"
+	"github.com/conclave-vault/conclave/vault/issuer/cahealth"
 )
 
 // Warnings says what is against an authority.
@@ -65,8 +66,17 @@ func (i Issuer) stillBelieved(v fsm.KeyVersion) (believers []string, pressing bo
 	if v.CompromisedAt.IsZero() || i.Record.Issues != fsm.IssuesX509 {
 		return nil, false
 	}
-	_, installed := i.Chain(v.Version)
-	for _, one := range i.survey.certifying(fingerprint(v)) {
+	key := fingerprint(v)
+	chain, installed := i.Chain(v.Version)
+	if installed {
+		for _, own := range linksOf(chain.Certificates[:1]) {
+			key = own.key // a version that was destroyed before the report has no fingerprint, so no CRL lists it unasked
+		}
+		for _, one := range i.withoutRecord(chain) {
+			believers, pressing = append(believers, notRecorded(one)), true
+		}
+	}
+	for _, one := range i.survey.certifying(key) {
 		switch {
 		case one.Key == i.Key && one.Version == v.Version:
 			believers = append(believers, "it was a root: remove it from every verifier")
@@ -102,12 +112,17 @@ func (i Issuer) revokedInVain(c *fsm.Issued) string {
 
 // stands reports whether its issuer has revoked neither a certificate nor the key in it.
 func (i Issuer) stands(c *fsm.Issued) bool {
-	return !c.Revoked() && i.State.Issuers().Banned(c, "") == nil
+	return !cahealth.AsPublished(i.State, c).Revoked() && i.State.Issuers().Banned(c, "") == nil
 }
 
 func notRevoked(c *fsm.Issued) string {
 	return fmt.Sprintf("%s has not revoked its certificate (%s)", c.Key,
 		suggest.Command("conclave ca revoke %s %s --cause ca-compromise", c.Key, c.Serial))
+}
+
+func notRecorded(c Unrevoked) string {
+	return fmt.Sprintf("%s has no record of its certificate %s, so its CRL does not list it (%s)", c.Parent, c.Serial,
+		suggest.Command("conclave ca revoke %s --certificate FILE --cause ca-compromise", c.Parent))
 }
 
 // endAbove is what is left to do where an authority signs no revocations.

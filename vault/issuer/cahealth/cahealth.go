@@ -126,7 +126,7 @@ type Gap struct {
 func (ca CA) Gaps() (all []Gap) {
 	issuers := ca.State.Issuers()
 	for _, chain := range issuers.Of(ca.Key.Name).Chains {
-		if !chain.NotAfter.After(ca.Now) || ca.SignsStatus(chain.Version) || issuers.RevokedAbove(chain) != nil {
+		if !chain.NotAfter.After(ca.Now) || ca.SignsStatus(chain.Version) || ca.IsRevoked(chain) {
 			continue
 		}
 		gap := Gap{Version: chain.Version}

@@ -27,6 +27,12 @@ func (ca CA) EverWithSubject(subject []byte) (all []fsm.Version) {
 	return all
 }
 
+// CoveredBy returns the versions whose revocations are on a chain's CRL. A verifier may take any CRL of a name for all certificates
+// of that name.
+func (ca CA) CoveredBy(c fsm.Chain) []fsm.Version {
+	return append(ca.EverWithSubject(subjectOf(c)), c.Version)
+}
+
 // WithSubject is EverWithSubject for the versions whose CRL is in the bundle.
 func (ca CA) WithSubject(subject []byte) []fsm.Version {
 	return slices.DeleteFunc(ca.EverWithSubject(subject), func(v fsm.Version) bool {
