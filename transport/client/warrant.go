@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-vault/conclave/fsm/warrant"
+	"github.com/conclave-vault/conclave/internal/textfile"
 	"github.com/conclave-vault/conclave/transport/kind"
 	"github.com/conclave-vault/conclave/transport/vaultpb"
 )
@@ -34,7 +35,7 @@ func (c Config) warranted(args any, id string) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	csr, err := x509.ParseCertificateRequest(asked.GetCsr())
+	csr, err := textfile.ParseRequest(asked.GetCsr())
 	if err != nil {
 		return nil, kind.New(kind.InvalidArgument, fmt.Sprintf("the certificate request: %v", err), nil)
 	}

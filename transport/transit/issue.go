@@ -136,9 +136,9 @@ func (r authority) csr() (*x509.CertificateRequest, error) {
 	if len(blocks) != 1 {
 		return nil, invalid("csr must be one certificate signing request in PEM")
 	}
-	csr, err := x509.ParseCertificateRequest(blocks[0].Bytes)
+	csr, err := textfile.ParseRequest(blocks[0].Bytes)
 	if err != nil {
-		return nil, invalid("csr is not a certificate signing request (%.300v); create one with: openssl req -new", textfile.RequestError(err))
+		return nil, invalid("csr is not a certificate signing request (%.300v); create one with: openssl req -new", err)
 	}
 	return csr, nil
 }

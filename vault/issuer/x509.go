@@ -128,9 +128,9 @@ func readCSR(text string) (*x509.CertificateRequest, error) {
 	if len(blocks) > 1 {
 		return nil, invalid("give exactly one request: the text has %d PEM blocks", len(blocks))
 	}
-	r, err := x509.ParseCertificateRequest(blocks[0].Bytes)
+	r, err := textfile.ParseRequest(blocks[0].Bytes)
 	if err != nil {
-		return nil, invalid("the certificate request cannot be read: %w", textfile.RequestError(err))
+		return nil, invalid("the certificate request cannot be read: %w", err)
 	}
 	if certpath.IsPSSKey(r.RawSubjectPublicKeyInfo) {
 		return nil, invalid("the request's key is restricted to RSA-PSS, and such keys are not certified; use a plain RSA key, which can " +

@@ -202,9 +202,9 @@ func parseRequest(der []byte, checkKey func(*x509.CertificateRequest) error) (*x
 	if len(der) > maxRequest {
 		return nil, fmt.Errorf("%w: %d bytes; the limit is %d", ErrRequest, len(der), maxRequest)
 	}
-	r, err := x509.ParseCertificateRequest(der)
+	r, err := textfile.ParseRequest(der)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrRequest, textfile.DERError(err))
+		return nil, fmt.Errorf("%w: %w", ErrRequest, err)
 	}
 	if err := r.CheckSignature(); err != nil {
 		return nil, fmt.Errorf("%w: its signature: %w", ErrRequest, err)
