@@ -29,7 +29,10 @@ func RevocationList(file []byte) (*x509.RevocationList, error) {
 	if err != nil || old.TBSCertList.Version != 0 {
 		return nil, errors.New("the CRL is damaged; check it with: openssl crl -noout -text")
 	}
-	list := &x509.RevocationList{Raw: file, SignatureAlgorithm: signatureAlgorithms[old.SignatureAlgorithm.Algorithm.String()]}
+	list := &x509.RevocationList{
+		Raw: file, SignatureAlgorithm: signatureAlgorithms[old.SignatureAlgorithm.Algorithm.String()],
+		NextUpdate: old.TBSCertList.NextUpdate, Extensions: old.TBSCertList.Extensions,
+	}
 	for _, entry := range old.TBSCertList.RevokedCertificates {
 		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries,
 			x509.RevocationListEntry{SerialNumber: entry.SerialNumber, RevocationTime: entry.RevocationTime})

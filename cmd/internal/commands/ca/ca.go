@@ -436,7 +436,8 @@ func issuerURL(origin, name string) string {
 }
 
 func caInstall(e *cli.Env) *cobra.Command {
-	var file, crlFile string
+	var file string
+	var crls crlFlags
 	var unlocker cli.Unlocker
 	set := &vaultpb.SetIssuerRequest{}
 	c := ofIssuer(e, "install NAME", "Install a CA certificate that an external CA has signed", func(
@@ -452,7 +453,7 @@ func caInstall(e *cli.Env) *cobra.Command {
 		if err := checkPublishFirst(set.GetPublishBefore()); err != nil {
 			return err
 		}
-		earlier, err := readEarlierCRL(cmd.Context(), e, c, args[0], chain, crlFile)
+		earlier, err := readEarlierCRL(cmd.Context(), e, c, args[0], chain, crls)
 		if err != nil {
 			return err
 		}
@@ -469,8 +470,8 @@ func caInstall(e *cli.Env) *cobra.Command {
 	})
 	c.Flags().StringVar(&file, "chain", "",
 		"`file` with the chain up to the root: PEM with the CA's certificate first, PKCS #7, or a PKCS #12 trust store")
-	c.Flags().StringVar(&crlFile, "crl", "",
-		"`file` with the CA's latest CRL, or none; the first certificate of an imported key needs it")
+	crls.define(c,
+		"`file` with the CA's latest CRL, or none; the first certificate of an imported key needs it; repeat it for each partition")
 	unlocker.Flag(c)
 	publishFlag(c, &set.PublishBefore)
 	cli.Required(c, "chain")

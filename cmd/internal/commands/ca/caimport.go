@@ -28,14 +28,15 @@ import (
 
 // existingCA is what ca import is asked.
 type existingCA struct {
-	key                                       vaultpb.CreateKeyRequest
-	keyFile, chainFile, crlFile, origin, form string
-	unlocker                                  cli.Unlocker
+	key                              vaultpb.CreateKeyRequest
+	keyFile, chainFile, origin, form string
+	crls                             crlFlags
+	unlocker                         cli.Unlocker
 
 	signer  crypto.Signer
 	chain   []*x509.Certificate
 	revoked []x509.RevocationListEntry
-	krl     EarlierKRL
+	krls    []EarlierKRL
 }
 
 func caImport(e *cli.Env) *cobra.Command {
@@ -58,7 +59,7 @@ func caImport(e *cli.Env) *cobra.Command {
 	s := c.Flags()
 	s.StringVar(&ca.keyFile, "plain-file", "", "`file` with the CA's private key: PEM, DER, PKCS #12, JWK or OpenSSH; - is stdin")
 	s.StringVar(&ca.chainFile, "chain", "", "`file` with the CA's certificate and its chain up to the root, if --plain-file lacks any of them")
-	s.StringVar(&ca.crlFile, "crl", "", "`file` with the CA's latest CRL or KRL, whose entries stay revoked, or none; required")
+	ca.crls.define(c, "`file` with the CA's latest CRL or KRL, whose entries stay revoked, or none; required; repeat it for each partition")
 	s.StringVar(&ca.key.Issues, "issues", "x509", "what the CA issues: x509 or ssh")
 	s.StringVar(&ca.key.Class, "class", "", "class of the CA's key; a hardware-only class needs the custodians' approval (default: standard)")
 	s.StringVar(&ca.origin, "publish", "", "`address` at which verifiers reach conclave ca serve, or the nodes: http://pki.example.com")
@@ -79,8 +80,13 @@ func (ca *existingCA) read(e *cli.Env) error {
 		return cli.BadArgument("only a CA for x509 or ssh can be imported", "")
 	case issues == fsm.IssuesSSH && ca.chainFile != "":
 		return cli.BadArgument("--chain is for X.509 only", "")
+	case issues == fsm.IssuesSSH && ca.crls.lose:
+		return cli.BadArgument("--"+loseFlag+" is for X.509 only", "")
 	case ca.keyFile == cli.StandardStream && cli.IsTerminal(e.Deps.Stdin):
 		return cli.BadArgument("a terminal would show the key as it is typed", "name its file, or pipe it into this command")
+	}
+	if err := ca.crls.check(); err != nil {
+		return err
 	}
 	file, err := e.ReadInput(ca.keyFile, cli.MaxPEM, "the CA's private key")
 	if err != nil {
@@ -104,16 +110,30 @@ func (ca *existingCA) read(e *cli.Env) error {
 		return cli.BadArgument(err.Error(), "")
 	}
 	if issues == fsm.IssuesSSH {
-		if ca.krl, err = ReadEarlierKRL(e, ca.crlFile); err != nil {
-			return err
-		}
-		return ca.krl.checkSpares(ca.signer.Public())
+		return ca.readKRLs(e)
 	}
 	if err := ca.readChain(e, plain); err != nil {
 		return err
 	}
-	ca.revoked, err = readCRL(e, ca.crlFile, ca.chain[0])
+	ca.revoked, err = ca.crls.read(e, ca.chain)
 	return err
+}
+
+func (ca *existingCA) readKRLs(e *cli.Env) error {
+	if len(ca.crls.files) == 0 {
+		return errNoKRL()
+	}
+	for _, file := range ca.crls.files {
+		list, err := ReadEarlierKRL(e, file)
+		if err != nil {
+			return err
+		}
+		if err := list.checkSpares(ca.signer.Public()); err != nil {
+			return err
+		}
+		ca.krls = append(ca.krls, list)
+	}
+	return nil
 }
 
 func algorithmOf(public crypto.PublicKey) string {
@@ -184,8 +204,10 @@ func (ca *existingCA) bring(ctx context.Context, e *cli.Env, c *client.Client) e
 	if err == nil {
 		err = earlierCRL{version: 1, revoked: ca.revoked}.revokeAgain(ctx, e, c, name)
 	}
-	if err == nil {
-		err = ca.krl.RevokeAgain(ctx, e, c, name, "")
+	for _, list := range ca.krls {
+		if err == nil {
+			err = list.RevokeAgain(ctx, e, c, name, "")
+		}
 	}
 	if err == nil && address != "" {
 		reply, err = c.SetIssuer(ctx, &vaultpb.SetIssuerRequest{Name: name, Url: &address})

@@ -22,12 +22,16 @@ type EarlierKRL struct {
 	entries []krl.Entry
 }
 
+func errNoKRL() error {
+	return cli.BadArgument("an imported SSH CA needs its latest KRL, or its new KRLs would readmit all that it has revoked",
+		"--crl FILE, with the RevokedKeys file of your servers; or --crl none, if it has revoked nothing")
+}
+
 // ReadEarlierKRL reads the value of --crl for an SSH CA.
 func ReadEarlierKRL(e *cli.Env, path string) (EarlierKRL, error) {
 	switch path {
 	case "":
-		return EarlierKRL{}, cli.BadArgument("an imported SSH CA needs its latest KRL, or its new KRLs would readmit all that it has revoked",
-			"--crl FILE, with the RevokedKeys file of your servers; or --crl none, if it has revoked nothing")
+		return EarlierKRL{}, errNoKRL()
 	case noCRL:
 		return EarlierKRL{}, nil
 	}
