@@ -292,3 +292,22 @@ func TestOnlyAStaleMACIsAWarning(t *testing.T) {
 		wantOpen(misuse.Call{Caller: other, Action: fsm.OpVerifyMAC, Err: guard.ErrKeyState}, 2, 10)
 	})
 }
+
+// The steps of one key run one after the other, because each changes the key's revision. None waits for the scheduler's next look.
+func TestTheScheduleRetiresAllVersionsOfAKeyAtOnce(t *testing.T) {
+	withAging(t, fsm.Class{ProtectInUse: time.Hour, AutoDestroy: 2 * time.Hour}, hsm.AES256GCM, func(a *aging) {
+		const versions = 30
+		for range versions - 2 {
+			_, _, err := a.Node("n1").Keys.Rotate(a.t.Context(), a.Admin, vaulttest.Request(), "k", time.Time{}, false)
+			a.must(err)
+		}
+		_, err := a.Node("n1").Dependants.SignOff(a.t.Context(), a.Admin, vaulttest.Request(), fsm.SignOff{Name: "k", Below: versions}, false)
+		a.must(err)
+		time.Sleep(2*time.Hour + 3*time.Second)
+		for _, v := range a.state().KeyRecord("k").Versions[:versions-1] {
+			if v.State != fsm.StateDestroyScheduled {
+				a.t.Fatalf("version %d is still %s", v.Version, v.State)
+			}
+		}
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -123,13 +124,25 @@ func (sc *scheduler) executeDue(ctx context.Context) bool {
 			sc.deferred.skip(d) || s.Schedule().AwaitsRotation(d)
 	}
 	work := onePerObject(s.Schedule().Due(now, dueBatch, waits))
-	g, ctx := errgroup.WithContext(ctx)
+	g, working := errgroup.WithContext(ctx)
 	g.SetLimit(dueWorkers)
 	for _, d := range work {
-		g.Go(func() error { return sc.execute(ctx, s, d) })
+		g.Go(func() error { return sc.execute(working, s, d) })
 	}
 	// An error is leadership that ended or this node that stops: whoever leads next goes on.
-	return g.Wait() == nil && len(work) > 0 && ctx.Err() == nil
+	return g.Wait() == nil && ctx.Err() == nil && mayGoOnAtOnce(sc.plane.State(), work)
+}
+
+// mayGoOnAtOnce reports whether another round can follow the given one without waiting for the next look. s is the state after it.
+//
+// The round must have changed a key, or else an action that is always refused would fill the log. And restrictions must not pile up while
+// they wait for a node that is cut off, because a full table of barriers would refuse a suspension.
+func mayGoOnAtOnce(s *fsm.State, round []fsm.Due) bool {
+	changed := func(d fsm.Due) bool {
+		k := s.KeyRecord(fsm.KeyName(d.Subject))
+		return k != nil && k.Revision != d.Revision
+	}
+	return slices.ContainsFunc(round, changed) && len(s.Barriers().Pending()) <= dueBatch
 }
 
 // retryAfterUnseal ends all pauses when a node has been unsealed, because rotations may have waited for that.
@@ -148,7 +161,7 @@ func (sc *scheduler) anythingDue(at fsm.Time) bool {
 	return some && !next.After(at)
 }
 
-// onePerObject keeps the first of each object: with it the revision changes, so the others wait for the next look. Their order is kept that
+// onePerObject keeps the first of each object: with it the revision changes, so the others wait for the next round. Their order is kept that
 // way, too: a rotation goes before the deactivation that it is to precede.
 func onePerObject(due []fsm.Due) []fsm.Due {
 	seen := make(map[string]bool, len(due))
