@@ -29,7 +29,7 @@ packages() {
 
 # The parts that guard the promises which .ci/run omits. A release needs both lists on its own files: see gate.sh.
 promises=(
-  api upgrade-softhsm migrate               # compatibility and migration
+  api older upgrade-softhsm migrate         # compatibility and migration
   slow-fsm slow-hsm e2e-devices e2e-custody # the state, devices and custody
   e2e-history sequences leave wallets
   generate modules release                  # the build
