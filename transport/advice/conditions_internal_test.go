@@ -62,11 +62,11 @@ func TestEachWording(t *testing.T) {
 
 		"level-too-low": {func(s reply) { s.FeatureLevel = 3 }, "conclave level raise 7"},
 		"level-raisable": {func(s reply) {
-			s.FeatureLevel = 6
+			s.FeatureLevel = 7
 			for _, n := range s.Nodes {
-				n.Understands = 7
+				n.Understands = 8
 			}
-		}, "supports feature level 7"},
+		}, "supports feature level 8"},
 
 		"consensus-trouble": {func(s reply) {
 			s.Nodes[1].Behind, s.Nodes[1].Sealed, s.Nodes[1].Standing = true, true, "sealed"
