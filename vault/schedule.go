@@ -161,8 +161,8 @@ func (sc *scheduler) anythingDue(at fsm.Time) bool {
 	return some && !next.After(at)
 }
 
-// onePerObject keeps the first of each object: with it the revision changes, so the others wait for the next round. Their order is kept that
-// way, too: a rotation goes before the deactivation that it is to precede.
+// onePerObject keeps the first of each object: with it the revision changes, so the others wait for the next round. Their order is kept
+// that way, too: a rotation goes before the deactivation that it is to precede.
 func onePerObject(due []fsm.Due) []fsm.Due {
 	seen := make(map[string]bool, len(due))
 	var first []fsm.Due

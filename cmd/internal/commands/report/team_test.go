@@ -88,8 +88,8 @@ func TestAFoldersUsesShowNothingOfAnother(t *testing.T) {
 	}
 	w.logged("pay/a", 3)
 	for filter, want := range map[string]string{
-		"":                    "[{pay/a done 0 0} { not-recorded 0 0} {pay/a refused 0 0}]",
-		"--actor till":        "[{pay/a done 0 0} { not-recorded 0 0}]",
+		"":                    "[{pay/a done 1 0} { not-recorded 0 0} {pay/a refused 1 0}]",
+		"--actor till":        "[{pay/a done 1 0} { not-recorded 0 0}]",
 		"--actor clerk":       "[{ not-recorded 0 0}]",
 		"--actor nobody":      "[{ not-recorded 0 0}]",
 		"--action usage.list": "[{ not-recorded 0 0}]",
