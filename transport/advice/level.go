@@ -61,11 +61,14 @@ func levelRaisable(s *vaultpb.StatusReply) []string {
 }
 
 // upgradeRoutes explains how a cluster below fsm.ServingLevel gets to this release. scripts/package/preinst says the same.
-func upgradeRoutes(level uint32) string {
+func upgradeRoutes(s *vaultpb.StatusReply) string {
+	if RaisableTo(s) != 0 { // only the raise is left
+		return levelTooLow(s)[0]
+	}
 	return fmt.Sprintf("the cluster is at feature level %d, and this release serves no application below level %d. "+
 		"From 0.7 or later, there is no outage if you first bring every node to 1.0.0-rc.2, and raise the level to %[2]d there. "+
 		"Otherwise, save a backup, stop all nodes with the custodians present, upgrade and unseal them, and then run: %s",
-		level, fsm.ServingLevel, raiseToServe())
+		s.GetFeatureLevel(), fsm.ServingLevel, raiseToServe())
 }
 
 // Notices say what an administrator may do next. They are kept apart from Warnings, which monitoring takes for a sign of trouble.

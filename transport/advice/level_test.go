@@ -41,3 +41,15 @@ func TestWhenARaiseIsPossible(t *testing.T) {
 		}
 	}
 }
+
+func TestARestartBelowTheServingLevelNamesWhatIsLeftToDo(t *testing.T) {
+	const viaRelease, stopAll = "bring every node to 1.0.0-rc.2", "stop all nodes with the custodians present"
+	for understands, needsUpgrade := range map[uint32]bool{fsm.ServingLevel - 1: true, fsm.ServingLevel: false} {
+		s := &vaultpb.StatusReply{FeatureLevel: fsm.ServingLevel - 1, Nodes: []*vaultpb.NodeStatus{{Id: "n1", Understands: understands}}}
+		err := advice.CanRestart(s, "n1")
+		if err == nil || !strings.HasSuffix(err.Error(), "conclave level raise 7") ||
+			strings.Contains(err.Error(), viaRelease) != needsUpgrade || strings.Contains(err.Error(), stopAll) != needsUpgrade {
+			t.Errorf("the node supports level %d: %v", understands, err)
+		}
+	}
+}

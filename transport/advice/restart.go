@@ -23,7 +23,7 @@ func CanRestart(s *vaultpb.StatusReply, id string) error {
 		return kind.New(kind.NotFound, fmt.Sprintf("there is no node %q", id), map[string]string{kind.MetaTry: "conclave node list"})
 	}
 	if ServesNoApplication(s) {
-		return kind.New(kind.Unavailable, fmt.Sprintf("do not restart node %s now: %s", id, upgradeRoutes(s.GetFeatureLevel())),
+		return kind.New(kind.Unavailable, fmt.Sprintf("do not restart node %s now: %s", id, upgradeRoutes(s)),
 			map[string]string{kind.MetaTry: "conclave help upgrade"})
 	}
 	if why := quorumWithout(s, id); why != "" {

@@ -36,7 +36,7 @@ func TestUpgradeThroughTheNewestRelease(t *testing.T) {
 		c.install(n, newest, "")
 	}
 	c.new = current
-	current.exits(kind.ExitUnavailable, "raise the level to 7 there", "node can-restart "+c.nodes[0].ID)
+	current.exits(kind.ExitUnavailable, raiseToServe, "node can-restart "+c.nodes[0].ID)
 	newest.ok("level raise 7")
 	raised, shown := timeOf(newest, "log list --action cluster.level --field items.0.time"), timeOf(newest, date)
 

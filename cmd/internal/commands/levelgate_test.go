@@ -44,8 +44,8 @@ func TestALowLevelServesOnlyWhatLeadsToTheRaiseOrStopsAKey(t *testing.T) {
 				run(line, 0, "")
 			}
 			run("status", 0, "warning: the cluster is at feature level")
-			run("node can-restart n1", kind.ExitUnavailable, "stop all nodes with the custodians present")
-			run("node can-restart n1", kind.ExitUnavailable, "bring every node to 1.0.0-rc.2, and raise the level to 7 there")
+			run("node can-restart n1", kind.ExitUnavailable, raiseCommand)
+			run(fmt.Sprint("level raise ", level), 0, "; run: "+raiseCommand)
 			if level < fsm.FinishedLevel { // these levels have no sign-offs
 				run("key sign-off orders --withdraw --version 1", kind.ExitUsage, raiseCommand)
 				run("grant olga sign-off orders", kind.ExitUsage, raiseCommand)

@@ -74,7 +74,8 @@ it has postponed. It also names the HMAC keys that a built-in class may have rot
 				return err
 			}
 			if reply.GetFeatureLevel() < fsm.ServingLevel {
-				e.Say("warning: nodes of this release serve no application below feature level %d", fsm.ServingLevel)
+				e.Say("warning: nodes of this release serve no application below feature level %d; run: %s", fsm.ServingLevel,
+					suggest.Command("conclave level raise %d", fsm.ServingLevel))
 			}
 			sayPostponed(e, reply)
 			sayRotatedMACKeys(e, reply)
@@ -86,9 +87,10 @@ it has postponed. It also names the HMAC keys that a built-in class may have rot
 // sayPostponed explains the list of postponed destructions in the reply to a raise.
 func sayPostponed(e *cli.Env, reply *vaultpb.RaiseFeatureLevelReply) {
 	if len(reply.GetPostponed()) > 0 {
-		e.Say("destructions that were ordered before the raise to level %d wait their whole period again, so that callers can object",
+		e.Say("destructions that were ordered before the raise to level %d wait their whole period again from that raise",
 			fsm.ServingLevel)
-		e.Say("conclave key show KEY has each date; to stop one, run: conclave key cancel-destroy KEY --version N")
+		e.Say("a call may not hold them: conclave key show KEY says whether it does, and has each date")
+		e.Say("to stop one, run: conclave key cancel-destroy KEY --version N")
 	}
 }
 
