@@ -74,7 +74,7 @@ func TestACommandOfALaterLevelStaysOutOfTheLog(t *testing.T) {
 	e := fsm.Entry{Command: later}
 	err := p.Tell(ctx, later) // the log has no Forward, so forwarding would panic
 	r, refused := errors.AsType[*Refused](err)
-	if !refused || r.Code != fsm.CodeUnsupported || !strings.Contains(r.Message, "conclave level raise 2") {
+	if !refused || r.Code != fsm.CodeUnsupported || !strings.Contains(r.Message, "conclave level raise 7") {
 		t.Errorf("at the node that was called: %v", err)
 	}
 	if r, err := p.proposeEncoded(ctx, e, make([]byte, 8), 1); err != nil || r.Code != fsm.CodeUnsupported || log.proposed != 0 {
