@@ -82,8 +82,8 @@ func TestALateDestructionIsCalledOverdue(t *testing.T) {
 		}
 	}
 	at := timestamppb.New(due)
-	fate := &vaultpb.VersionFate{Kind: advice.FateDated, StopsAt: at, DestroyAt: at, CallsHold: true}
-	text := advice.FateText(&vaultpb.KeyVersion{Fate: fate})
+	dated := &vaultpb.VersionFate{Kind: advice.FateDated, StopsAt: at, DestroyAt: at, CallsHold: true}
+	text := advice.FateText(&vaultpb.KeyVersion{Fate: dated})
 	if !strings.Contains(text, "was due to be destroyed on 2020-01-01") || strings.Contains(text, "before then") {
 		t.Error(text)
 	}
